@@ -104,6 +104,8 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	case c.gone:
 	case redlock.Ran(err) != (run != nil):
 		w.violates("wrong cause: %s got %v; the job ran: %t", c.name, err, run != nil)
+	case run != nil && errors.Is(err, redlock.ErrLost):
+		run.succeeded = false // no call may skip the job because of this run
 	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
 		run.until = w.earliestHoldEnd(finished)
 	case errors.Is(err, jobs.ErrSkipped):

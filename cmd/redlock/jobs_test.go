@@ -178,3 +178,18 @@ func TestDocumentedSchedules(t *testing.T) {
 		h.check(`for host in 1 2 3; do { `+line+`; echo $?; } & done 2>&1 | sort | xargs | tr '\n' .`, 0, "0 0 0 ran.")
 	}
 }
+
+func TestExecRepeatsRunWhoseLockWasFreed(t *testing.T) {
+	h := newHost(t)
+	for _, flag := range []string{"every", "at-least"} {
+		run := fmt.Sprintf(`redlock exec -durable -ttl 30s -%s 1h %[1]s -- sh -c 'touch began-%[1]s; until [ -e end-%[1]s ]; do sleep 0.01; done'`, flag)
+		holder := h.start(run)
+		h.start(`until [ -e began-`+flag+` ]; do sleep 0.01; done`).check(0, "")
+		for i := range h.servers {
+			h.must(h.client(i).Del(t.Context(), flag).Err())
+		}
+		h.write("end-"+flag, "")
+		holder.check(exitLost, "no longer holds")
+		h.check(`redlock exec -durable -every 1h `+flag+` -- echo ran`, 0, "ran")
+	}
+}

@@ -39,6 +39,9 @@ type Access[L any] interface {
 	ForClaims(hold time.Duration) L
 	// Discard releases a lease that has been handed over. It does not wait.
 	Discard(key, token string)
+	// WasFreed reports whether a majority is known to have lost the key of lease, a
+	// *redlock.Lease, before it expired. It asks the nodes, and ends the lease if so.
+	WasFreed(ctx context.Context, lease any) bool
 
 	// Retries returns the Locker's failed calls of jobs.Once.
 	Retries() *jobcall.Retries

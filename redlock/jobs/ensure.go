@@ -18,8 +18,9 @@ import (
 // missed run. Ensure also waits through outages, until ctx is done.
 //
 // A run succeeds if fn returns nil before its lease is known to be lost, so it must return an
-// error if it stops early. The period counts from the success. If the lock is lost before that
-// is recorded, the job can be repeated.
+// error if it stops early. Ensure then asks the nodes whether the lock was freed; a run for which
+// it returns ErrLost is never recorded as a success. The period counts from the success. If the
+// lock is lost before that is recorded, the job can be repeated.
 //
 // Ensure schedules nothing: call it more often than period, which can be from 100 ms to 32 days.
 //

@@ -55,7 +55,7 @@ func checkHold(name string, d time.Duration) error {
 // success; if persist is set, even through a short outage.
 func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFunc) error, begin lockedFunc, persist bool) error {
 	var beginErr error
-	var expiredAfterSuccess bool
+	var succeeded bool
 	err := do(ctx, j.key, func(held context.Context, lease *redlock.Lease) error {
 		// With the lease's context, a lost lease would look like a cancellation by the caller.
 		if beginErr = begin(ctx, lease); beginErr != nil {
@@ -63,12 +63,11 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 		}
 		err := j.fn(held, lease)
 		if err == nil && checkLease(lease) == nil {
-			j.recordSuccess(context.WithoutCancel(ctx), lease, persist)
-			expiredAfterSuccess = checkLease(lease) != nil
+			succeeded = j.recordSuccess(context.WithoutCancel(ctx), lease, persist)
 		}
 		return err
 	})
-	if beginErr != nil || expiredAfterSuccess {
+	if beginErr != nil || succeeded {
 		return beginErr
 	}
 	return err
@@ -82,17 +81,31 @@ func checkLease(lease *redlock.Lease) error {
 	return nil
 }
 
-// recordSuccess writes the record of a success. If persist is set, it retries for as long as
-// lease is now valid. A failure goes only to the trace: an error would make the caller repeat
-// the work.
-func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) {
+// recordSuccess writes the record of a success, unless the lock turns out to have been freed.
+// If persist is set, it retries for as long as lease is now valid. A failure goes only to the
+// trace: an error would make the caller repeat the work.
+//
+// It reports whether the run counts as a success, whatever its release reveals. That is so
+// once a node may have the record, because one copy makes other calls skip the job.
+func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) (succeeded bool) {
 	start, limit := j.access.Now(), lease.Remaining()
-	for n := 0; j.writeRecord(ctx, keyname.JobSuccess) != nil && persist; n++ {
-		if j.access.Now().Upper(start) >= limit || j.access.Sleep(ctx, j.access.Backoff(n)) != nil {
-			return
+	for n := 0; ; n++ {
+		// Read first, so that the check of the lock follows any outage.
+		reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobSuccess)
+		if err == nil {
+			if !succeeded && j.access.WasFreed(ctx, lease) {
+				return false
+			}
+			succeeded, err = true, reading.Replace(ctx, j.newRecord())
+		}
+		if err == nil || !persist || j.access.Now().Upper(start) >= limit || j.access.Sleep(ctx, j.access.Backoff(n)) != nil {
+			// A lease that has merely expired since the run is no reason to repeat it.
+			return succeeded || checkLease(lease) != nil && !j.access.WasFreed(ctx, lease)
 		}
 	}
 }
+
+func (j *job) newRecord() jobrecord.Record { return jobrecord.Record{ID: rand.Text(), Hold: j.hold} }
 
 // writeRecord replaces the record that suffix names, whatever it says.
 func (j *job) writeRecord(ctx context.Context, suffix string) error {
@@ -100,7 +113,7 @@ func (j *job) writeRecord(ctx context.Context, suffix string) error {
 	if err != nil {
 		return err
 	}
-	return reading.Replace(ctx, jobrecord.Record{ID: rand.Text(), Hold: j.hold})
+	return reading.Replace(ctx, j.newRecord())
 }
 
 // skipError returns the error for a tick that another call has run.
