@@ -112,7 +112,9 @@ type Info struct {
 // for it.
 //
 // Do tries to store the outcome before returning, and returns fn's result and
-// error even if that fails. [Info.Stored] reports whether it succeeded.
+// error even if that fails. [Info.Stored] reports whether it succeeded. If fn
+// fails after its context was canceled, the error also wraps the cause:
+// [ErrLeaseLost], or [context.DeadlineExceeded] after [Config.ExecTimeout].
 //
 // Errors that do not come from fn wrap one of the following:
 //

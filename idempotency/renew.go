@@ -2,6 +2,7 @@ package idempotency
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ type renewer struct {
 	begun clock.Instant // when the execution started
 	held  clock.Instant // just before the last successful claim or renewal was sent
 	tried clock.Instant // when a renewal was last tried
-	late  bool          // the last renewal failed
+	err   error         // why the last renewal failed, or nil
 }
 
 // startRenewal starts renewing ex's lease. The claimed argument is a time at or
@@ -54,7 +55,7 @@ func (r *renewer) run(work context.Context) {
 			r.end(fmt.Errorf("idempotency: execution timed out after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
 			return
 		case lapsed:
-			r.reportLoss(work, fmt.Errorf("%w: renewal did not succeed in time", ErrLeaseLost))
+			r.reportLoss(work, r.lapseError())
 			return
 		case renew:
 			if err := r.renew(work); err != nil {
@@ -87,7 +88,7 @@ func leaseMargin(lease time.Duration) time.Duration { return lease / 10 }
 func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 	c := &r.guard.config
 	every := c.Lease / 3
-	if r.late {
+	if r.err != nil {
 		every = c.Lease / 12
 	}
 	untilTimeout := c.ExecTimeout - now.Lower(r.begun)
@@ -117,7 +118,7 @@ func (r *renewer) renew(ctx context.Context) error {
 	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
 		return r.guard.store.Renew(ctx, RenewRequest{r.ex.Key, r.ex.owner, c.Lease, c.Retention})
 	})
-	r.late = err != nil
+	r.err = err
 	switch {
 	case err == nil:
 		r.held = sent
@@ -125,6 +126,20 @@ func (r *renewer) renew(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// lapseError returns the reason why the lease was not renewed in time. It only quotes the
+// store's error: to a caller of Do, ErrStoreUnavailable means that nothing was executed.
+func (r *renewer) lapseError() error {
+	const lapse = "renewal did not succeed in time"
+	switch {
+	case r.err == nil:
+		return fmt.Errorf("%w: %s", ErrLeaseLost, lapse)
+	case errors.Is(r.err, context.DeadlineExceeded):
+		return fmt.Errorf("%w: %s: it got no connection to the store, or no reply; "+
+			"if the application can use up the store's connections, give the store its own pool", ErrLeaseLost, lapse)
+	}
+	return fmt.Errorf("%w: %s: %v", ErrLeaseLost, lapse, r.err)
 }
 
 func (r *renewer) reportLoss(ctx context.Context, err error) {

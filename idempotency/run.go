@@ -3,6 +3,7 @@ package idempotency
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -85,6 +86,9 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	}()
 	result, err := fn(run, ex)
 	returned = true
+	if cause := context.Cause(run); err != nil && cause != nil && !errors.Is(err, cause) {
+		err = fmt.Errorf("%w: %w", err, cause) // drivers report only that the context was canceled
+	}
 	elapsed := g.config.Clock.Now().Lower(begun)
 	stop()
 	switch {

@@ -85,6 +85,9 @@ func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency
 	if sqlState(err) == "40001" {
 		return fmt.Errorf("pgstore: %w: %s", err, renewalRemedy)
 	}
+	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
+		return fmt.Errorf("%w: %w", err, cause) // drivers report only that the context was canceled
+	}
 	return err
 }
 

@@ -15,12 +15,17 @@
 //
 // # pgx
 //
-// To create a Store on a pgxpool.Pool, use package github.com/jackc/pgx/v5/stdlib:
+// A pgxpool.Pool can have as few as four connections by default, and as many long
+// transactions would block their own renewals. Give the Store a second pool with the
+// same settings, through package github.com/jackc/pgx/v5/stdlib:
 //
-//	store, err := pgstore.New(stdlib.OpenDBFromPool(pool), pgstore.Config{})
+//	own, err := pgxpool.NewWithConfig(ctx, pool.Config())
+//	if err != nil {
+//		return err
+//	}
+//	store, err := pgstore.New(stdlib.OpenDBFromPool(own), pgstore.Config{})
 //
-// The Store then shares the pool's connections and settings. To complete a record
-// in a pgx.Tx, call [CompletePgx].
+// Begin transactions on the first pool, and complete their records with [CompletePgx].
 package pgstore
 
 import (
