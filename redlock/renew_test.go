@@ -471,6 +471,9 @@ func TestRestorePendingOnPausedNodeIsReleased(t *testing.T) {
 				time.Sleep(5800 * time.Millisecond) // the connection is abandoned after 5 s, and the next one blocks
 				resume()
 				time.Sleep(time.Second)
+				if h.l.isClosing() {
+					return // Close leaves a paused minority's key to expire
+				}
 				if c.control {
 					if h.mem[0].Holder("k") == "" {
 						t.Error("control case left no key, so the other cases do not prove that the kill works")

@@ -65,7 +65,7 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 
 // dropExpired removes expired keys from the cleanup list. It keeps a key if the
 // node may not have read the acquire yet. If the lane is closing, it drops such
-// a key too once its TTL has passed, and Leftovers reports it. l.mu must be
+// a key too once its TTL has passed, and Unreleased reports it. l.mu must be
 // held.
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {

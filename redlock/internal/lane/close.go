@@ -38,49 +38,38 @@ func (l *Lane) isDrained() bool {
 	return l.abandoned || l.closing && len(l.queue) == l.dead && len(l.cleanup) == 0 && l.underway == 0 && len(l.unanswered) == 0
 }
 
-// IsAbsent reports whether the node has released or denied g's key, or was never sent it.
-func (l *Lane) IsAbsent(g *Grant) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return g.isAbsent()
+// A Lock identifies a lock token under one key.
+type Lock struct {
+	Key   string
+	Token node.Token
 }
 
-// Unreleased returns the grants whose keys the lane has yet to release. It may repeat some.
-func (l *Lane) Unreleased() []*Grant {
+// Unreleased returns the locks that were released or undone but may still be on the node,
+// each with the longest time that the node may keep it. The node has released, denied or
+// never been sent any other such lock, or its key has expired.
+func (l *Lane) Unreleased() map[Lock]time.Duration {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
-	return l.unreleased()
-}
-
-// unreleased implements Unreleased. l.mu must be held.
-func (l *Lane) unreleased() []*Grant {
 	calls := slices.Concat(l.queue, l.unanswered)
 	for i := range l.flights {
 		if f := &l.flights[i]; !f.sentAt.IsZero() {
 			calls = append(calls, f.calls...)
 		}
 	}
-	grants := slices.Clone(l.cleanup)
+	grants := slices.Concat(l.cleanup, l.forgotten)
 	for _, c := range calls {
-		if g := c.Grant; g != nil && !g.isAbsent() && (c.Op.Kind == node.OpRelease || g.unwanted) {
+		if g := c.Grant; g != nil && (c.Op.Kind == node.OpRelease || g.unwanted) {
 			grants = append(grants, g)
 		}
 	}
-	return grants
-}
-
-// Leftovers returns the grants whose keys may remain on the node, each with the longest
-// time that the node may keep it. Call it after [Lane.Run] has returned.
-func (l *Lane) Leftovers() map[*Grant]time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	left := make(map[*Grant]time.Duration)
-	for _, g := range append(l.unreleased(), l.forgotten...) {
-		if g.state == there {
-			left[g] = g.maxLifetime()
+	locks := make(map[Lock]time.Duration)
+	for _, g := range grants {
+		if g.state == there || g.acquire.state == queued {
+			lock := Lock{g.acquire.Op.Key, g.acquire.Op.Token}
+			locks[lock] = max(locks[lock], g.maxLifetime())
 		}
 	}
-	return left
+	return locks
 }

@@ -14,13 +14,9 @@ import (
 //
 //	never ──sent──▶ there ──denied, or released──▶ gone
 //
-// The zero Grant represents an unused token. The node's Lane.mu guards the
-// unexported fields, and times are relative to the creation of the lane.
+// The zero Grant represents an unused token. The node's Lane.mu guards all
+// fields, and times are relative to the creation of the lane.
 type Grant struct {
-	// Siblings holds the token's Grant for every node, including this one. Its owner sets
-	// it before the token is released or undone, and lanes do not use it.
-	Siblings *[]Grant
-
 	acquire *Call // the call that sets the key: the original, or the latest restore
 
 	// set is the connection on which an unanswered acquire was sent, or nil.
@@ -86,11 +82,6 @@ func (g *Grant) maySetLater() bool { return g.set.mayAct() }
 // may still be executed.
 func (g *Grant) isSettled() bool {
 	return g.acquire.state != queued && g.acquire.state != sent && !g.maySetLater()
-}
-
-// isAbsent reports whether the node lacks the key, and no request is about to set it.
-func (g *Grant) isAbsent() bool {
-	return g.state != there && (g.acquire == nil || g.acquire.state != queued)
 }
 
 // mayOutliveRelease reports whether the acquire could run after a release,

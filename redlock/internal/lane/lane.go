@@ -341,7 +341,7 @@ func (l *Lane) Adopt(c *Call, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.state, c.reply = answered, &plainGrant
-	*c.Grant = Grant{Siblings: c.Grant.Siblings, acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
+	*c.Grant = Grant{acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
 }
 
 // wakeUp wakes the lane's goroutine.

@@ -27,11 +27,10 @@ type Claim struct {
 func (n *Nodes) newClaim(s *Spec) *Claim {
 	c := &Claim{nodeTimeout: s.NodeTimeout, previous: s.Previous}
 	c.grants = perNode(n, &c.inline)
-	for i := range c.grants {
-		if s.Op.Kind == node.OpSwap {
+	if s.Op.Kind == node.OpSwap {
+		for i := range c.grants {
 			c.grants[i] = lane.Inherited(n.maxTTL)
 		}
-		c.grants[i].Siblings = &c.grants
 	}
 	return c
 }
@@ -39,17 +38,10 @@ func (n *Nodes) newClaim(s *Spec) *Claim {
 // Adopt returns the claim of acquire, an OpAcquire that another process has sent. It
 // assumes that any node may hold the key for up to [Config.MaxTTL].
 func (n *Nodes) Adopt(acquire node.Op) *Claim {
-	return n.adoptOn(acquire, func(int) bool { return true })
-}
-
-// adoptOn is like Adopt, but only the nodes for which mayHold is true may hold the key.
-func (n *Nodes) adoptOn(acquire node.Op, mayHold func(i int) bool) *Claim {
 	acquire.TTL = n.maxTTL
 	r := n.newRound(&Spec{Op: acquire, Start: n.clock.Now()})
 	for i, lane := range n.lanes {
-		if mayHold(i) {
-			lane.Adopt(&r.calls[i], r.start)
-		}
+		lane.Adopt(&r.calls[i], r.start)
 	}
 	return r.claim
 }
@@ -84,7 +76,12 @@ func (c *Claim) UndoPrevious() {
 	}
 	op := c.Op(node.OpAcquire, 0)
 	op.Token = swap.op.Previous
-	swap.nodes.adoptOn(op, func(i int) bool { return swap.vote(i) != quorum.Granted }).Undo()
+	previous := swap.nodes.Adopt(op)
+	for i, lane := range swap.nodes.lanes {
+		if swap.vote(i) != quorum.Granted {
+			lane.Undo(&previous.grants[i])
+		}
+	}
 }
 
 // Disown undoes the acquires that are queued or in flight, but not those that have

@@ -3,6 +3,7 @@ package round
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -28,8 +29,15 @@ func (n *Nodes) AbandonStragglers(ctx context.Context, timeout time.Duration) {
 	for start := n.clock.Now(); ; {
 		now := n.clock.Now()
 		left := timeout - now.Upper(start)
-		for _, l := range n.lanes {
-			if (left <= 0 || l.Silence(now) >= timeout) && !slices.ContainsFunc(l.Unreleased(), n.mayBlock) {
+		var blocking []map[lane.Lock]time.Duration
+		for i, l := range n.lanes {
+			if left > 0 && l.Silence(now) < timeout {
+				continue
+			}
+			if blocking == nil {
+				blocking = n.blockingLocks()
+			}
+			if len(blocking[i]) == 0 {
 				l.Abandon()
 			}
 		}
@@ -43,31 +51,31 @@ func (n *Nodes) AbandonStragglers(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// mayBlock reports whether the token of g, a grant that is being released, may keep another
-// client from getting a majority. Such a token is not set again, so false is final. No lane's
-// mutex may be held.
-func (n *Nodes) mayBlock(g *lane.Grant) bool {
-	absent := 0
+// blockingLocks returns, for each node, the result of [lane.Lane.Unreleased] without the locks
+// that a majority lacks. No release is added after Close, so the lanes can be read in turn.
+func (n *Nodes) blockingLocks() []map[lane.Lock]time.Duration {
+	locks, copies := make([]map[lane.Lock]time.Duration, n.Len()), make(map[lane.Lock]int)
 	for i, l := range n.lanes {
-		if l.IsAbsent(&(*g.Siblings)[i]) {
-			absent++
+		locks[i] = l.Unreleased()
+		for lock := range locks[i] {
+			copies[lock]++
 		}
 	}
-	return absent < quorum.Majority(n.Len())
+	for i := range locks {
+		maps.DeleteFunc(locks[i], func(lock lane.Lock, _ time.Duration) bool {
+			return n.Len()-copies[lock] >= quorum.Majority(n.Len())
+		})
+	}
+	return locks
 }
 
 // Leftovers returns an error for each node that may still have keys that block other
 // clients. Call it after all calls of [Nodes.RunLane] have returned.
 func (n *Nodes) Leftovers() (errs []error) {
-	for _, l := range n.lanes {
-		keys, ttl := 0, time.Duration(0)
-		for g, lifetime := range l.Leftovers() {
-			if n.mayBlock(g) {
-				keys, ttl = keys+1, max(ttl, lifetime)
-			}
-		}
-		if keys > 0 {
-			errs = append(errs, fmt.Errorf("%s: %d keys may be left, for at most %v after the node is reachable again", l.Node, keys, ttl))
+	for i, locks := range n.blockingLocks() {
+		if len(locks) > 0 {
+			ttl := slices.Max(slices.Collect(maps.Values(locks)))
+			errs = append(errs, fmt.Errorf("%s: %d keys may be left, for at most %v after the node is reachable again", n.Node(i), len(locks), ttl))
 		}
 	}
 	return errs
