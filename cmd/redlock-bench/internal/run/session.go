@@ -87,6 +87,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
+	if s.isDrill() && err == nil {
+		awaitCleanup(ctx, c, prefix)
+	}
 	closing := load.CloseAll(after, on.lockers)
 	var markersLeft []error
 	if s.strict {
@@ -105,6 +108,22 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	c.DeleteAuxiliary(after, found)
 	render(s.text, "foot", r)
 	return r, writeHistory(written, run.Holds)
+}
+
+// reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
+const reconnectTime = 2 * time.Second
+
+// awaitCleanup waits until no node has a lock, reconnectTime has passed or ctx is done. Close
+// would leave a minority's keys to expire, and the check would report them.
+func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string) {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTime)
+	defer cancel()
+	for ctx.Err() == nil {
+		if keys, _ := cluster.Leftovers(c.Inspect(ctx, prefix)); len(keys) == 0 {
+			return
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 // applyLoad adds the lockers to on, waits for a quorum if necessary and runs the
