@@ -113,7 +113,7 @@ type Info struct {
 //
 // Do tries to store the outcome before returning, and returns fn's result and
 // error even if that fails. [Info.Stored] reports whether it succeeded. If fn
-// fails after its context was canceled, the error also wraps the cause:
+// fails with [context.Canceled], the error also wraps its context's cause:
 // [ErrLeaseLost], or [context.DeadlineExceeded] after [Config.ExecTimeout].
 //
 // Errors that do not come from fn wrap one of the following:

@@ -86,7 +86,7 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	}()
 	result, err := fn(run, ex)
 	returned = true
-	if cause := context.Cause(run); err != nil && cause != nil && !errors.Is(err, cause) {
+	if cause := context.Cause(run); errors.Is(err, context.Canceled) && cause != nil && !errors.Is(err, cause) {
 		err = fmt.Errorf("%w: %w", err, cause) // drivers report only that the context was canceled
 	}
 	elapsed := g.config.Clock.Now().Lower(begun)
