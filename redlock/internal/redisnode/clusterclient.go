@@ -132,7 +132,8 @@ type memberOptions struct {
 }
 
 // get returns the options for addr. The application's NewClient may change any of them,
-// so get calls it, once for each address, and closes the unused client.
+// so get calls it, once for each address. It does not close the resulting client, which has
+// no connections unless the application uses it too.
 func (m *memberOptions) get(addr string) redis.Options {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -151,9 +152,7 @@ func (m *memberOptions) get(addr string) redis.Options {
 		}
 	}
 	if m.cluster.NewClient != nil {
-		c := m.cluster.NewClient(opts)
-		defer c.Close()
-		opts = c.Options()
+		opts = m.cluster.NewClient(opts).Options()
 	}
 	return m.setLocked(addr, opts)
 }

@@ -80,7 +80,7 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 
 // abandonError explains why an attempt to connect has outlasted ctx.
 func (n *redisNode) abandonError(ctx context.Context) error {
-	if n.discovery != "" && !n.fromURL {
+	if n.discovery == viaSentinel && !n.fromURL {
 		return fmt.Errorf("%w: %w", errClientStalled, context.Cause(ctx))
 	}
 	return fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
