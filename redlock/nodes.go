@@ -98,6 +98,10 @@ func ParseNodes(urls ...string) ([]Node, error) {
 // timeouts, retries and pool sizes are ignored. As in go-redis, a Username
 // without a Password does not authenticate unless AuthEmptyPassword is set.
 //
+// DialTimeout, one second by default, limits the wait for each reply of the handshake.
+// With [Config.Strict] or [Config.BestEffort], the node resolves its host name every
+// two seconds, and reconnects once the name leads to another master.
+//
 // For a master that can fail over, use [FromClient].
 func Redis(opts *redis.Options) Node {
 	return redisnode.New(opts)
@@ -113,8 +117,9 @@ func Redis(opts *redis.Options) Node {
 // a plain client too if a replica can take over its address, as on most managed services.
 //
 // The node opens its own connections with c's settings, as [Redis] does, and does
-// not run c's hooks on them. It uses c to find the master, so c must stay open.
-// Such a lookup cannot be interrupted, and may outlast [Locker.Close].
+// not run c's hooks on them. A Sentinel client finds the master, so it must stay open.
+// The node calls a cluster client's NewClient once for each address, and may call its
+// ClusterSlots concurrently. A lookup may outlast [Locker.Close].
 //
 // With Strict, a lock has one holder across a failover, however many writes the replica
 // missed, if the old master stops accepting writes within S of the promotion, and S plus
