@@ -48,7 +48,8 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 
 // TryAcquire acquires key if it is free, without waiting for a holder. If
 // several processes try a free key at once and split the vote, each retries
-// after a random delay, so that one of them wins.
+// after a random delay, so that one of them wins. It also retries if it loses
+// its connections but can open new ones.
 //
 // It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
 // prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -105,9 +106,17 @@ func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error
 // it once, so only one caller can win a majority.
 func (l *Locker) takeOver(ctx context.Context, key string, previous Token, known fence.Token) result {
 	start := l.clock.Now()
+	budget := retryBudget{start, l.nodeTimeout}
+	return l.repeatIfCutOff(start, budget, func(start clock.Instant) result {
+		return l.swapToken(ctx, key, previous, known, start, budget.left(start))
+	})
+}
+
+// swapToken makes one attempt of takeOver. start is the current time.
+func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token, start clock.Instant, timeout time.Duration) result {
 	op := l.acquireOp(key, withHolderName(newToken(), l.cfg.Name), start)
 	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
-	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: l.nodeTimeout})
+	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: timeout})
 	outcome, _ := swap.Wait(ctx)
 	number := l.inheritedFence(ctx, swap, outcome, known)
 	res := l.inheritedLease(ctx, key, swap, number, outcome)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
@@ -276,5 +277,66 @@ func TestReleaseRetriesKeepNextHoldersKey(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+	})
+}
+
+func TestTryRepeatsAttemptThatCannotBeResent(t *testing.T) {
+	for _, n := range []int{1, 3, 5} {
+		for _, cfg := range []Config{{}, {Fenced: true}, {Fair: true}, {BestEffort: true}} {
+			t.Run(fmt.Sprintf("%d nodes, Fenced=%v Fair=%v BestEffort=%v", n, cfg.Fenced, cfg.Fair, cfg.BestEffort), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					mem, nodes := memNodes(n)
+					l := newLocker(t, nodes, cfg)
+					cycle(t, l, "k")
+					synctest.Wait()
+					for _, m := range mem {
+						m.ForgetLog()
+						m.Set(func(b *nodetest.Behaviour) { b.NoKill, b.Mute = true, 1 })
+					}
+					lease, err := l.TryAcquire(t.Context(), "k")
+					if err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(time.Second)
+					for _, m := range mem {
+						sent := map[Token]bool{}
+						for _, op := range m.Log() {
+							if op.Kind == OpAcquire && sent[op.Token] {
+								t.Errorf("%s: an acquire was sent twice", m)
+							}
+							sent[op.Token] = sent[op.Token] || op.Kind == OpAcquire
+						}
+						if got := m.Holder("k"); got != "" && got != lease.Token() {
+							t.Errorf("%s keeps the token of a failed attempt", m)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestTryStopsRepeatingAttemptsThatBreakConnections(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{})
+		cycle(t, l, "k")
+		mem[0].Set(func(b *nodetest.Behaviour) { b.NoKill, b.Mute = true, 1000 })
+		defer mem[0].Set(func(b *nodetest.Behaviour) { b.Mute = 0 })
+		var failure *AttemptError
+		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || !errors.As(err, &failure) || failure.Attempts > 1+maxCutOffs {
+			t.Errorf("got %v, want ErrNoQuorum after at most %d attempts", err, 1+maxCutOffs)
+		}
+	})
+}
+
+func TestDroppedConnectionThatWasNeverUsedIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, _ := respNodes(t, 1, respfake.Options{})
+		var f firewall
+		l := newLocker(t, f.nodes(servers), Config{NodeTimeout: 150 * time.Millisecond})
+		time.Sleep(2 * time.Second)
+		f.forget()
+		cycle(t, l, "k")
 	})
 }

@@ -101,6 +101,32 @@ type retryBudget struct {
 
 func (b retryBudget) left(now clock.Instant) time.Duration { return b.limit - now.Lower(b.begun) }
 
+// maxCutOffs limits the repeats of repeatIfCutOff, because the attempt may itself be causing
+// the failures. The second is for connections that were still thought to work during the first.
+const maxCutOffs = 2
+
+// repeatIfCutOff calls attempt with start, the current time. Within budget, it calls it again
+// if a quorum was lost with connections that have since been replaced. attempt must use a
+// new lock token each time, and undo it after a failure.
+func (l *Locker) repeatIfCutOff(start clock.Instant, budget retryBudget, attempt func(start clock.Instant) result) result {
+	res := attempt(start)
+	for n := 1; n <= maxCutOffs && res.err != nil && errors.Is(res.err, ErrNoQuorum) && anyCutOff(res.err.Votes); n++ {
+		if start = l.clock.Now(); budget.left(start) <= 0 {
+			break
+		}
+		previous := res.err
+		if res = attempt(start); res.lease != nil {
+			res.lease.attempts += n
+			break
+		}
+		res.err.Attempts += n
+		if res.interrupted { // otherwise the cause is out of date: the node has accepted a connection since
+			res = res.orPrevious(previous)
+		}
+	}
+	return res
+}
+
 // backOff is the pause of a call that does not wait for a held key. It stops the retries
 // unless retry is set and budget allows another attempt. took is the duration of the
 // attempt that failed.

@@ -42,13 +42,15 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 	return l.tryWithin(ctx, key, limit, o)
 }
 
-// tryWithin makes an attempt on key and, if o.retrySplit is set, repeats it after split
-// votes for up to limit.
+// tryWithin makes attempts on key for up to limit. It repeats one that has lost its
+// connections and, if o.retrySplit is set, one whose vote was split.
 func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration, o tryOptions) result {
 	r, start := retrier{locker: l, previous: o.previous}, l.clock.Now()
 	budget := retryBudget{start, limit}
 	try := func() result {
-		return l.attempt(ctx, key, start, attemptPlan{timeout: budget.left(start), first: turn.AllNodes, previous: r.previous})
+		return l.repeatIfCutOff(start, budget, func(start clock.Instant) result {
+			return l.attempt(ctx, key, start, attemptPlan{timeout: budget.left(start), first: turn.AllNodes, previous: r.previous})
+		})
 	}
 	if !o.retrySplit {
 		return l.registerLease(try())

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
@@ -160,6 +161,11 @@ func pollReplies(votes []Vote) []turn.Reply {
 // anySilent reports whether a round ended while it was waiting for a node.
 func anySilent(votes []Vote) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == round.ErrSilent })
+}
+
+// anyCutOff reports whether a vote was lost with a connection that has since been replaced.
+func anyCutOff(votes []Vote) bool {
+	return slices.ContainsFunc(votes, func(v Vote) bool { return lane.IsCutOff(v.Err) })
 }
 
 // isUnanswered reports whether a round ended while it was waiting for a majority to reply.

@@ -13,9 +13,10 @@ import (
 
 // A connection can fail while its node is healthy: a load balancer or server
 // timeout closes it when idle, or a firewall silently drops it. Calls in flight
-// therefore do not fail with their connection. They are resent on the next one,
-// once the old connection's commands can no longer run. Lock tokens make the
-// operations idempotent.
+// therefore do not fail with their connection. They are resent on the next one.
+// Lock tokens make the operations idempotent. An operation that sets a token is resent
+// only if the old connection's commands can no longer run. Otherwise its caller can
+// repeat it with a new token; see IsCutOff.
 
 // shouldResend reports whether to resend c because err ended the connection
 // before its reply arrived. A call is resent only once, since it may itself be
@@ -25,15 +26,39 @@ func (c *Call) shouldResend(reply *node.Reply, err error) bool {
 	return silent && !c.cleanup && !c.again && !c.over
 }
 
+// toleratesLateCopy reports whether c may be resent although the node may yet execute its
+// first copy. Lane.mu must be held.
+func (c *Call) toleratesLateCopy() bool {
+	switch c.Op.Kind {
+	case node.OpExtend, node.OpInspect:
+		return true
+	case node.OpRelease: // unless the acquire may follow it, so that its reply proves nothing
+		return c.Grant != nil && !c.Grant.mayOutliveRelease()
+	}
+	return false
+}
+
+// A cutOffError is the failure of a call that was not resent on a working connection.
+type cutOffError struct{ error }
+
+func (e cutOffError) Unwrap() error { return e.error }
+
+// IsCutOff reports whether err, from a reply, means that the call's connection has failed
+// but its node has not: the lane has a new connection, on which it could not resend the call.
+func IsCutOff(err error) bool {
+	_, ok := err.(cutOffError)
+	return ok
+}
+
 // resend moves the calls that got no reply on the previous connection to the
-// front of the queue. Abandoned calls fail instead, as do all of these calls if
-// that connection could not be killed. resend returns the failed calls. l.mu
-// must be held.
+// front of the queue. Abandoned calls fail instead, as do those that must not run
+// twice if that connection could not be killed. resend returns the failed calls.
+// l.mu must be held.
 func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	var again []*Call
 	for _, c := range l.unanswered {
-		if f == atLarge || c.over {
-			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.sinceStart(now))
+		if f == atLarge && !c.toleratesLateCopy() || c.over {
+			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
 			given = append(given, c)
 			continue
 		}
@@ -173,7 +198,7 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 //
 // A reply is overdue after half of the callers' node timeout or after the
 // duration usual, whichever is longer. Until the connection has completed a
-// flight, the wait is at least BarredPause, because the node may just be slow.
+// flight, it is kept for at least BarredPause, because the node may just be slow.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -190,7 +215,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	usual = max(usual, hasty)
 	limit := usual
 	if !l.served {
-		limit = max(limit, BarredPause)
+		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
 	return oldest, min(limit-now.Lower(oldest), usual)
 }
