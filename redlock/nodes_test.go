@@ -325,9 +325,9 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 					if n := commandCount(s, "set", "get", "eval", "evalsha"); n > 0 {
 						t.Errorf("%d lock commands were sent without authentication", n)
 					}
-					// The lane reconnects once per backoff interval, and closes
-					// each failed connection.
-					if n := s.Accepted(); n > 12 || s.Conns() > 1 {
+					// The lane reconnects once per backoff interval and once per call,
+					// and closes each failed connection.
+					if n := s.Accepted(); n > 13 || s.Conns() > 1 {
 						t.Errorf("%d connections in a second, %d at once", n, s.Conns())
 					}
 					if text := formatErrorTree(err) + formatErrorTree(again); test.password != "" && strings.Contains(text, test.password) {

@@ -11,17 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-const (
-	// IdlePing is how long a connection may be idle before the lane sends a
-	// health check.
-	IdlePing = 5 * time.Second
-	// FirstPause is the delay after a first failure to connect, and LaterPause
-	// is the delay after each further failure.
-	FirstPause, LaterPause = 50 * time.Millisecond, 100 * time.Millisecond
-	// BarredPause is the delay before reconnecting to a node that is reachable
-	// but not eligible to vote.
-	BarredPause = time.Second
-)
+// IdlePing is how long a connection may be idle before the lane sends a health
+// check.
+const IdlePing = 5 * time.Second
 
 // Run connects to the node, sends flights and reconnects as needed. It returns
 // when the lane is closed and drained, or when ctx is done, which closes the
@@ -40,21 +32,28 @@ func (l *Lane) Run(ctx context.Context) {
 		}
 	}()
 	for {
+		begun := l.beginAttempt()
 		err := l.connectAndServe(ctx, timer)
 		if err == nil || l.isDrained() {
 			return
 		}
-		if pause := l.markDisconnected(err, ctx.Err() != nil); pause > 0 {
-			timer.Reset(pause)
-			select {
-			case <-timer.C():
-			case <-ctx.Done():
-			}
+		if least, idle := l.markDisconnected(err, begun, ctx.Err() != nil); least > 0 {
+			l.pause(ctx, timer, least, idle)
 		}
 		if ctx.Err() != nil {
 			return
 		}
 	}
+}
+
+// beginAttempt records the start of an attempt to connect, and returns the time.
+func (l *Lane) beginAttempt() clock.Instant {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.state == summoned {
+		l.state = retrying
+	}
+	return l.Clock.Now()
 }
 
 // connectAndServe opens and serves one connection. It returns nil once the lane
@@ -100,6 +99,9 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	}
 	now := l.Clock.Now()
 	l.mu.Lock()
+	if l.state.isOnTrial() {
+		l.state = reconnecting // the flights below may carry calls, whose replies must count
+	}
 	l.replaceLink(left, l.before.RunID != peer.RunID, now)
 	l.far = peer.RoundTrip >= farLatency
 	l.latency.Store(int64(peer.RoundTrip))
@@ -242,11 +244,11 @@ func (l *Lane) markConnected() {
 	l.Changed(true, nil)
 }
 
-// markDisconnected records a connection failure and returns the delay before
-// the next attempt to connect. If a working connection was lost, the delay is
-// zero and queued calls are kept. Otherwise they fail. cut indicates that the
-// lane will not reconnect.
-func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
+// markDisconnected records the failure of the connection that was attempted at
+// begun, and returns the arguments for pause. If a working connection was lost, or
+// the lane was summoned during the attempt, they are zero and queued calls are kept.
+// Otherwise those fail. cut indicates that the lane will not reconnect.
+func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least, idle time.Duration) {
 	now := l.Clock.Now()
 	reason := err
 	barred := isBarred(err)
@@ -263,11 +265,18 @@ func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
 		reconnects = !again || !l.shortLived // back off if the node drops every connection
 	}
+	if was == working && !l.shortLived {
+		l.lostAt = now
+	}
 	l.state, l.reason, l.since = down, reason, now
+	l.failsFast = !barred && now.Lower(begun) < slowFailure
 	var left []*Call
-	if reconnects {
+	switch {
+	case reconnects:
 		l.state = reconnecting
-	} else {
+	case was == summoned && l.failsFast && !cut: // the node may have returned since the attempt began
+		l.state, reconnects = summoned, true
+	default:
 		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // no connection is available for resending
 		left = l.rejectQueued(now)
 	}
@@ -278,11 +287,11 @@ func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	}
 	switch {
 	case reconnects:
-		return 0
+		return 0, 0
 	case barred:
-		return BarredPause
-	case was == down:
-		return LaterPause
+		return BarredPause, 0
+	case was == down || was.isOnTrial():
+		return LaterPause, idlePause(begun, now)
 	}
-	return FirstPause
+	return FirstPause, idlePause(begun, now)
 }

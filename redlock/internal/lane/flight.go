@@ -149,10 +149,7 @@ func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	l.oldest = l.oldestSendTime()
 	if l.unwatched {
 		l.unwatched = false
-		select {
-		case l.begun <- struct{}{}:
-		default:
-		}
+		l.wakeStallWatcher()
 	}
 }
 

@@ -46,7 +46,7 @@ var (
 
 // A Lane is the ordered queue of operations for one node. Submitting never
 // blocks: a lane that is down or stalled rejects calls immediately, and retries
-// rejected releases in the background. It is safe for concurrent use.
+// rejected releases in the background. See also [Lane.Need]. It is safe for concurrent use.
 type Lane struct {
 	Config           // Late and Stall are guarded by mu
 	Node   node.Node // the node that receives the operations
@@ -71,6 +71,10 @@ type Lane struct {
 	link       *link  // the most recent connection
 	closing    bool   // Close has been called
 	hangUp     func() // interrupts Run, whether it is serving, connecting or backing off
+
+	lostAt    clock.Instant // when the lane was created, or last lost a lasting connection
+	neededAt  clock.Instant // time of the latest call of need, or zero
+	failsFast bool          // the latest attempt to connect failed quickly, and not because the node is barred
 
 	since      clock.Instant // when the state began
 	served     bool          // a flight has completed on this connection
@@ -118,14 +122,21 @@ const (
 	down                    // calls are rejected
 	working
 	reconnecting // connection lost; calls are queued for the next one
+	summoned     // down, but calls are queued for an attempt to connect that has yet to start
+	retrying     // like summoned, but that attempt has started
 )
+
+// isOnTrial reports whether calls are queued although the node counts as down.
+func (s state) isOnTrial() bool { return s == summoned || s == retrying }
 
 // New returns a lane for n. It does not connect until [Lane.Run] is called.
 func New(n node.Node, c Config) *Lane {
+	now := c.Clock.Now()
 	return &Lane{
 		Config:     c,
 		Node:       n,
-		born:       c.Clock.Now(),
+		born:       now,
+		lostAt:     now,
 		minTimeout: c.Late,
 		backlog:    make(map[string]int),
 		wake:       make(chan struct{}, 1),
@@ -148,13 +159,16 @@ func (l *Lane) Expect(nodeTimeout time.Duration) {
 // an unnecessary release. In that case, c is never sent.
 func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	l.mu.Lock()
-	err := l.rejectReason(now)
 	var left []*Call
 	g := c.Grant
 	if setsToken(c.Op) && g != nil {
 		g.acquire = c
 	}
 	release := c.Op.Kind == node.OpRelease && g != nil
+	if l.state == down && release && g.state == there {
+		l.need(now) // whatever the other nodes reply, the key must be deleted
+	}
+	err := l.rejectReason(now)
 	switch {
 	case release && g.state == never && g.acquire.state != queued:
 		c.state, err = unsent, errNeverHeld
@@ -185,10 +199,13 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	return err
 }
 
-// Standing returns the reason why the lane is rejecting calls, or nil.
+// Standing returns the reason why the lane is down or stalled, or nil.
 func (l *Lane) Standing(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.state.isOnTrial() {
+		return l.reason
+	}
 	return l.rejectReason(now)
 }
 
@@ -235,7 +252,7 @@ func (l *Lane) isLate(key string, now clock.Instant) bool {
 // must be held.
 func (l *Lane) rejectReason(now clock.Instant) error {
 	switch {
-	case l.state == down, l.state == reconnecting && now.Lower(l.since) > l.Stall:
+	case l.state == down, (l.state == reconnecting || l.state.isOnTrial()) && now.Lower(l.since) > l.Stall:
 		return l.reason
 	case l.oldestFlightAge(now) > l.Stall:
 		return ErrStalled

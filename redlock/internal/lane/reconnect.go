@@ -169,10 +169,11 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 		if left > 0 {
 			timer.Reset(left)
 		} else if !oldest.IsZero() {
+			begun := l.Clock.Now()
 			next, err := l.Node.Connect(ctx, l.Limit)
 			switch {
 			case err != nil:
-				timer.Reset(LaterPause)
+				timer.Reset(l.stallPause(begun))
 			case l.hasFlightSentBy(oldest):
 				l.successor = next
 				end(errOverdue)
@@ -188,6 +189,26 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 		case <-l.begun:
 		case <-ctx.Done():
 		}
+	}
+}
+
+// stallPause returns the delay after watchForStall's attempt to connect, made at begun, has
+// failed. Until the lane rejects calls, they need the node without calling Need.
+func (l *Lane) stallPause(begun clock.Instant) time.Duration {
+	now := l.Clock.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.rejectReason(now) == nil || l.isNeeded(now) {
+		return LaterPause
+	}
+	return max(LaterPause, idlePause(begun, now))
+}
+
+// wakeStallWatcher ends the current or next pause of watchForStall.
+func (l *Lane) wakeStallWatcher() {
+	select {
+	case l.begun <- struct{}{}:
+	default:
 	}
 }
 

@@ -54,7 +54,7 @@ func (n *Nodes) Len() int { return len(n.lanes) }
 // Node returns node i.
 func (n *Nodes) Node(i int) node.Node { return n.lanes[i].Node }
 
-// Standing returns the reason why node i is not being sent operations, or nil.
+// Standing returns the reason why node i is down or stalled, or nil.
 func (n *Nodes) Standing(i int, now clock.Instant) error { return n.lanes[i].Standing(now) }
 
 // CannotVote returns the reason why node i does not currently count toward the quorum,

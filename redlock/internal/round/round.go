@@ -79,6 +79,7 @@ type Round struct {
 	uninterrupted bool
 	staged        bool
 	first         uint8
+	anyAbsent     bool // a record has absent set
 
 	mu        sync.Mutex // guards the fields below
 	goal      Goal       // written only by the waiting goroutine, which may read it without mu
@@ -103,6 +104,7 @@ type record struct {
 	rtt      time.Duration
 	received bool // reply was passed to deliver, not filled in by finish
 	deferred bool // deferred because the node has nothing to release
+	absent   bool // the lane has rejected the call, and has not been told that it is needed
 }
 
 // Start queues the round that s describes. It does not block. The caller need not
@@ -166,6 +168,7 @@ func (r *Round) send(i int) {
 		r.deferVote(i)
 	case err != nil:
 		r.skip(i, err)
+		r.markAbsent(i)
 	}
 }
 

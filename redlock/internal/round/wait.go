@@ -29,6 +29,9 @@ const (
 // nil, unless the goal is AllVoted.
 func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
 	firstDenied := r.staged && r.awaitFirst(ctx) == quorum.Denied
+	if r.anyAbsent {
+		r.askAbsent(ctx)
+	}
 	r.await(ctx, r.timeout)
 	if r.goal == HeldOrSplit && r.IsSplit() {
 		r.awaitSplit(ctx)
@@ -36,6 +39,9 @@ func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
 	outcome, votes := r.finish()
 	if firstDenied {
 		outcome = quorum.Refused
+	}
+	if r.anyAbsent && (outcome == quorum.Short || outcome == quorum.Refused && r.goal == HeldOrSplit && r.IsSplit()) {
+		r.needAbsent() // for the retry
 	}
 	return outcome, votes
 }
