@@ -84,8 +84,8 @@ func (l *Lease) awaitResendsForHandOver(start clock.Instant) bool {
 //
 // A failed call deletes its new token, which may forfeit the lock. In particular,
 // simultaneous calls may all fail. The error wraps
-//   - ErrLost if a majority does not hold the token: it has expired or been used.
-//     Call Acquire, and check whether the work has been done.
+//   - ErrLost if a majority does not hold the token: it has expired, been used or
+//     been forfeited. Call Acquire, and check whether the work has been done.
 //   - ErrNoQuorum, ErrTooSlow or ctx's error if the result is uncertain. TakeOver
 //     may be retried, and returns ErrLost if the lock was forfeited.
 //   - ErrHeld if this Locker has the lease and has not handed it over.
