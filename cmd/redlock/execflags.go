@@ -86,15 +86,17 @@ func parseExec(args []string) (s execSettings, err error) {
 	if s.wait == unlimited && s.every == 0 {
 		s.wait = 0
 	}
-	// Wait longer for replies than the library's default: cron starts many processes
-	// at once, and there may be only one attempt.
-	cfg.NodeTimeout = min(time.Second, cfg.TTL/5)
 	cfg.Notice = termMargin(cfg.TTL)
 	cfg.Fair = cfg.Fair || s.shared
 	cfg.Name = holderName()
 
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
 		return s, err
+	}
+	// Wait longer for replies than the library's default for several nodes: cron starts
+	// many processes at once, and there may be only one attempt.
+	if s.nodes.Count > 1 {
+		cfg.NodeTimeout = min(time.Second, cfg.TTL/5)
 	}
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
