@@ -95,6 +95,28 @@ func TestOnlyNodeMayBeSlow(t *testing.T) {
 	}
 }
 
+// A semaphore's gate has a short TTL, which must cover the slow replies too.
+func TestSlotIsAwaitedOnSlowOnlyNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		holder, waiter := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
+		if ttl := waiter.gateLocker().ttl; ttl != gateTTL {
+			t.Errorf("a waiter that crashes blocks the gate for %v, want %v", ttl, gateTTL)
+		}
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = slowReply })
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		held, err := holder.AcquireSlot(ctx, "k", 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(5*time.Second, func() { held.Release(ctx) })
+		if _, err := waiter.AcquireSlot(ctx, "k", 1); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // The handshake of a Locker that starts while the server is slow outlasts its dial timeout.
 func TestOnlyServerMayBeSlow(t *testing.T) {
 	if testing.Short() {
