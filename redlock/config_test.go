@@ -141,6 +141,9 @@ func TestFullJitterIsSpreadAndBounded(t *testing.T) {
 }
 
 func TestLongTTLDoesNotDelayErrNoQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	servers, nodes := startServers(t, 1)
 	l := newServerLocker(t, nodes, Config{DurableNodes: true, TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
 	mustWaitForLock(t, l).Release(t.Context())

@@ -127,13 +127,14 @@ func (l *load) lockThroughQuarantine(after time.Duration) {
 	l.waitForQuarantinesToEnd()
 }
 
-// waitForQuarantinesToEnd also leaves a second for Lockers that are not workers.
+// waitForQuarantinesToEnd also leaves time for Lockers that are not workers. They may have
+// reconnected to a node that they did not need over a second later.
 func (l *load) waitForQuarantinesToEnd() {
 	l.t.Helper()
 	for _, w := range l.workers {
 		_, quarantines := w.since(0)
 		for _, q := range quarantines {
-			l.waitForLock(w, q.At+q.Quarantine.For+time.Second)
+			l.waitForLock(w, q.At+q.Quarantine.For+2500*time.Millisecond)
 		}
 	}
 }

@@ -11,10 +11,10 @@ import (
 )
 
 // The report presents the benchmark's TTL and node timeout as the library's
-// defaults.
+// defaults for several nodes.
 func TestQuorumlockSettingsAreLibraryDefaults(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := redlocktest.NewNodes(1)
+		nodes := redlocktest.NewNodes(3)
 		l := nodes.Locker(t, redlock.Config{})
 		lease, err := l.Acquire(t.Context(), "a")
 		if err != nil {
@@ -24,6 +24,7 @@ func TestQuorumlockSettingsAreLibraryDefaults(t *testing.T) {
 			t.Errorf("default lease is valid for %v, want %v less drift", left, quorumTTL)
 		}
 		nodes[0].Slow(2 * time.Second)
+		nodes[1].Slow(2 * time.Second)
 		began := time.Now()
 		_, err = l.TryAcquire(t.Context(), "b")
 		if took := time.Since(began); !errors.Is(err, redlock.ErrNoQuorum) || took != quorumNodeTimeout {
