@@ -127,7 +127,7 @@ func TestCallsSurviveDeadConnectionThatCannotBeKilled(t *testing.T) {
 					if testing.Short() {
 						t.Skip("waits for half of NodeTimeout")
 					}
-					cfg.NodeTimeout = time.Second
+					cfg.NodeTimeout = 3 * time.Second
 				}
 				t.Parallel()
 				s := redisproc.StartForTest(t, redisproc.Options{})

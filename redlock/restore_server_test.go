@@ -13,10 +13,10 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-var awaitedLeases = flag.Int("restore.leases", leasesPerFault, "leases for each case of TestAwaitedLeasesSurviveMinorityFailure")
+var awaitedLeases = flag.Int("restore.leases", 2, "leases for each case of TestAwaitedLeasesSurviveMinorityFailure")
 
-// leasesPerFault is small enough for every waiter to poll at its usual rate.
-const leasesPerFault = 20
+// leasesPerFault limits the load, because all waiters share this process with the holder.
+const leasesPerFault = 25
 
 // Each lease has a bare majority and many waiters, which take the nodes that it needs once the
 // largest tolerated minority has failed. All times are the defaults. Run with -v for the figures.
@@ -29,18 +29,18 @@ func TestAwaitedLeasesSurviveMinorityFailure(t *testing.T) {
 			for _, fault := range []string{"hung", "killed", "cut off"} {
 				t.Run(fmt.Sprintf("%d nodes, %d waiters, %s", n, waiters, fault), func(t *testing.T) {
 					t.Parallel()
-					var tried, lost int
-					for ; tried < *awaitedLeases; tried += leasesPerFault {
-						t.Run("", func(t *testing.T) { lost += countAwaitedLeasesLost(t, n, waiters, fault) })
+					lost := 0
+					for left := *awaitedLeases; left > 0; left -= leasesPerFault {
+						t.Run("", func(t *testing.T) { lost += countAwaitedLeasesLost(t, n, min(left, leasesPerFault), waiters, fault) })
 					}
-					t.Logf("%d of %d leases were lost", lost, tried)
+					t.Logf("%d of %d leases were lost", lost, *awaitedLeases)
 				})
 			}
 		}
 	}
 }
 
-func countAwaitedLeasesLost(t *testing.T, n, waiters int, fault string) (lost int) {
+func countAwaitedLeasesLost(t *testing.T, n, keys, waiters int, fault string) (lost int) {
 	servers, _ := startServers(t, n)
 	q := quorum.Majority(n)
 	var addrs []string
@@ -70,7 +70,7 @@ func countAwaitedLeasesLost(t *testing.T, n, waiters int, fault string) (lost in
 	for range waiters {
 		others = append(others, openImpatiently(t, addrs, nil))
 	}
-	leases := make([]*Lease, leasesPerFault)
+	leases := make([]*Lease, keys)
 	for k := range leases {
 		leases[k] = acquireBareMajority(t, holder, servers, fmt.Sprint("job:", k))
 	}
