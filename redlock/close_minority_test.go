@@ -301,3 +301,24 @@ func TestCloseReportsOnlyKeysThatMayBlock(t *testing.T) {
 		})
 	}
 }
+
+// Once ctx is done, the Locker makes no further attempt to connect, so nothing may wait for one.
+func TestInterruptedCloseDoesNotWaitToConnect(t *testing.T) {
+	for _, down := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(1)
+			l := newLocker(t, nodes, Config{})
+			lease := acquire(t, l, "k")
+			if down {
+				makeUnreachable(mem[0])
+				time.Sleep(2 * time.Second)
+			}
+			l.cancel(context.Canceled) // as Close does before it releases the leases
+			synctest.Wait()
+			began := time.Now()
+			if err := lease.Release(t.Context()); !errors.Is(err, ErrNoQuorum) || time.Since(began) > 0 {
+				t.Errorf("node down %t: Release returned %v after %v, want ErrNoQuorum at once", down, err, time.Since(began))
+			}
+		})
+	}
+}

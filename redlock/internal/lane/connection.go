@@ -41,6 +41,7 @@ func (l *Lane) Run(ctx context.Context) {
 			l.pause(ctx, timer, least, idle)
 		}
 		if ctx.Err() != nil {
+			l.markDisconnected(err, begun, true) // calls may have been queued for the next attempt
 			return
 		}
 	}
@@ -269,12 +270,12 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least
 		l.lostAt = now
 	}
 	l.state, l.reason, l.since = down, reason, now
-	l.failsFast = !barred && now.Lower(begun) < slowFailure
+	l.failsFast = !barred && !cut && now.Lower(begun) < slowFailure
 	var left []*Call
 	switch {
 	case reconnects:
 		l.state = reconnecting
-	case was == summoned && l.failsFast && !cut: // the node may have returned since the attempt began
+	case was == summoned && l.failsFast: // the node may have returned since the attempt began
 		l.state, reconnects = summoned, true
 	default:
 		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // no connection is available for resending

@@ -74,7 +74,7 @@ type Lane struct {
 
 	lostAt    clock.Instant // when the lane was created, or last lost a lasting connection
 	neededAt  clock.Instant // time of the latest call of need, or zero
-	failsFast bool          // the latest attempt to connect failed quickly, and not because the node is barred
+	failsFast bool          // the latest attempt to connect failed quickly, the node is not barred, and Run will try again
 
 	since      clock.Instant // when the state began
 	served     bool          // a flight has completed on this connection
