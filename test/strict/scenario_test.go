@@ -255,7 +255,10 @@ func (o *outcome) addVotes(votes []redlock.Vote, victim string, anyNode bool) {
 		if isRefusal(v.Err) && (anyNode || v.Node == victim) {
 			o.refused = v.Err
 		}
-		if q, ok := errors.AsType[*redlock.QuarantineError](v.Err); ok && v.Node == victim && !slices.Contains(o.causes, q.Cause) {
+		if v.Node != victim || v.RTT == 0 { // without a reply, the cause may be from before the fault
+			continue
+		}
+		if q, ok := errors.AsType[*redlock.QuarantineError](v.Err); ok && !slices.Contains(o.causes, q.Cause) {
 			o.causes, o.quarantine = append(o.causes, q.Cause), q.For
 		}
 	}
