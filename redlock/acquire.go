@@ -75,10 +75,11 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 
 // An attemptPlan specifies how an attempt queries the nodes.
 type attemptPlan struct {
-	timeout  time.Duration // how long to wait for replies
-	first    int           // the node to query before the others, or turn.AllNodes
-	waiter   *fair.Waiter  // the caller's entry in the nodes' queues, or nil
-	previous *AttemptError // the previous failure of a call that does not wait for a held key, or nil
+	timeout    time.Duration // how long to wait for replies
+	first      int           // the node to query before the others, or turn.AllNodes
+	needsFirst bool          // query the others only if that node grants, even if it is slow
+	waiter     *fair.Waiter  // the caller's entry in the nodes' queues, or nil
+	previous   *AttemptError // the previous failure of a call that does not wait for a held key, or nil
 }
 
 // attempt runs Redlock once. start is the current time. Validity counts from
@@ -96,7 +97,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	r := l.nodes.Start(round.Spec{
 		Op: l.acquireOp(key, token, start), Waiters: entries,
 		Start: start, Timeout: plan.timeout, Goal: round.HeldOrSplit,
-		Staged: plan.first != turn.AllNodes, First: plan.first,
+		Staged: plan.first != turn.AllNodes, First: plan.first, NeedsFirst: plan.needsFirst,
 		NodeTimeout: l.nodeTimeout, Previous: splitVotes(plan.previous),
 	})
 

@@ -37,6 +37,9 @@ func TestWaitersLeaveNodesThatHolderNeeds(t *testing.T) {
 					defer failed.Stop()()
 				}
 				time.Sleep(2 * time.Second)
+				for _, node := range mem[n-q:] { // longer than a waiter normally waits for its first node
+					node.Set(func(b *nodetest.Behaviour) { b.Lag = 200 * time.Millisecond })
+				}
 				before := countAcquires(mem[q], key)
 				time.Sleep(time.Second)
 				if attempts := countAcquires(mem[q], key) - before; attempts > 0 {
@@ -45,6 +48,7 @@ func TestWaitersLeaveNodesThatHolderNeeds(t *testing.T) {
 				if err := lease.Extend(t.Context(), 10*time.Second); !errors.Is(err, ErrNoQuorum) {
 					t.Fatalf("first Extend: %v, want ErrNoQuorum", err)
 				}
+				time.Sleep(time.Second)
 				if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
 					t.Error(err)
 				}

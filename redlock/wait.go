@@ -217,7 +217,11 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 }
 
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
-	plan.first = p.contenders.First(p.locker.nodes.Len(), p.locker.nodes.CanGoFirst)
+	nodes := p.locker.nodes
+	canVote := func(i int) bool { return nodes.CannotVote(i, p.locker.clock.Now()) == nil }
+	if plan.first, plan.needsFirst = p.contenders.Blocker(nodes.Len(), canVote, nodes.IsPrompt); !plan.needsFirst {
+		plan.first = p.contenders.First(nodes.Len(), nodes.CanGoFirst)
+	}
 	return plan
 }
 

@@ -58,6 +58,13 @@ func (n *Nodes) CanGoFirst(i int) bool {
 	return n.CannotVote(i, now) == nil && n.lanes[i].Silence(now) <= n.firstTimeout(i)
 }
 
+// IsPrompt reports whether node i's vote would count, and no reply is much later than usual for
+// that node. Unlike with CanGoFirst, it may be far slower than the others.
+func (n *Nodes) IsPrompt(i int) bool {
+	now := n.clock.Now()
+	return n.CannotVote(i, now) == nil && n.lanes[i].Silence(now) <= allowanceFor(n.lanes[i].Latency())
+}
+
 // firstTimeout returns how long a staged round waits for node i if it is first. The time
 // is short, so that one hung node adds little delay. It allows for more than two round
 // trips, because an acquire may have to wait for the release of the previous attempt.
@@ -66,5 +73,7 @@ func (n *Nodes) firstTimeout(i int) time.Duration {
 	for _, l := range n.lanes { // a node that is much slower than another may have a fault
 		usual = min(usual, 4*l.Latency())
 	}
-	return max(50*time.Millisecond, 3*usual)
+	return allowanceFor(usual)
 }
+
+func allowanceFor(latency time.Duration) time.Duration { return max(50*time.Millisecond, 3*latency) }

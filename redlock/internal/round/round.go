@@ -57,6 +57,8 @@ type Spec struct {
 	// to Timeout. Stop and Uninterrupted do not apply to that first wait.
 	Staged bool
 	First  int
+	// NeedsFirst makes a staged round wait for a slow first node too, for up to Timeout.
+	NeedsFirst bool
 
 	// NodeTimeout and Previous are passed to [split.Wait] if Goal is HeldOrSplit.
 	NodeTimeout time.Duration
@@ -78,6 +80,7 @@ type Round struct {
 	stop          <-chan struct{}
 	uninterrupted bool
 	staged        bool
+	needsFirst    bool
 	first         uint8
 	anyAbsent     bool // a record has absent set
 
@@ -138,7 +141,7 @@ func (n *Nodes) newRound(s *Spec) (r *Round) {
 func (r *Round) init(n *Nodes, s *Spec, claim *Claim) {
 	r.nodes, r.op, r.start, r.claim, r.ballot = n, s.Op, s.Start, claim, quorum.NewBallot(n.Len())
 	r.timeout, r.goal, r.stop, r.uninterrupted = s.Timeout, s.Goal, s.Stop, s.Uninterrupted
-	r.staged, r.first = s.Staged, uint8(s.First)
+	r.staged, r.needsFirst, r.first = s.Staged, s.NeedsFirst, uint8(s.First)
 	r.calls, r.records = perNode(n, &r.inline.calls), perNode(n, &r.inline.records)
 	for i := range r.calls {
 		r.calls[i] = lane.Call{Op: &r.op, Receiver: (*receiver)(r), Node: int32(i)}

@@ -52,7 +52,11 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	clock, first := r.nodes.clock, int(r.first)
 	answered := make(chan struct{})
 	r.OnReply(func(int, node.Reply) { close(answered) })
-	timer := clock.NewTimer(min(r.timeout, r.nodes.firstTimeout(first)))
+	limit := r.timeout
+	if !r.needsFirst {
+		limit = min(limit, r.nodes.firstTimeout(first))
+	}
+	timer := clock.NewTimer(limit)
 	select {
 	case <-answered:
 	case <-timer.C():
@@ -60,13 +64,16 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	case <-r.nodes.timeouts.interrupted:
 	}
 	timer.Stop()
-	r.timeout += clock.Now().Lower(r.start)
 	r.OnReply(nil)
 	vote := r.vote(first)
+	proceeds := vote == quorum.Granted || vote == quorum.Pending && !r.needsFirst
+	if proceeds {
+		r.timeout += clock.Now().Lower(r.start)
+	}
 	for i := range r.calls {
 		switch {
 		case i == first:
-		case vote == quorum.Granted, vote == quorum.Pending:
+		case proceeds:
 			r.send(i)
 		default:
 			r.skip(i, ErrNotAsked)

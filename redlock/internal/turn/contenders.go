@@ -2,6 +2,7 @@ package turn
 
 import (
 	"hash/fnv"
+	"math/bits"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/quorum"
@@ -62,32 +63,46 @@ func NewContenders(key string) Contenders { return Contenders{key: key, Failures
 // node first, and the backoff skips its shortest delays.
 func (r *Contenders) Expect() { r.staged, r.Failures = true, patient-2 }
 
-// First returns the index of the node that the next attempt tries first, or AllNodes.
-// It is the first from [FirstNode] on that can vote, so competitors agree on it as long
-// as they see the same faults. But if every vote is needed, it is a node whose holder
-// lasts: an attempt cannot succeed while that node denies, and would only take the nodes
-// on which that holder must restore its key.
-func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
-	start, first, held := FirstNode(r.key, nodes), AllNodes, AllNodes
-	var possible, voters int
+// Blocker returns a node that keeps reporting the same holder, if the other nodes that reply
+// promptly are no majority. An attempt cannot succeed until that node grants, and would only
+// take the nodes on which the holder must restore its key. There is no blocker while too few
+// nodes can vote, so that an attempt reports the outage.
+func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (node int, ok bool) {
+	if r.lasting == 0 {
+		return 0, false
+	}
+	var voters, prompt uint16
+	for i := range nodes {
+		if r.failing&(1<<i) == 0 && canVote(i) {
+			voters |= 1 << i
+		}
+		if isPrompt(i) { // a node that has failed may have recovered
+			prompt |= 1 << i
+		}
+	}
+	majority, start := quorum.Majority(nodes), FirstNode(r.key, nodes)
 	for i := range nodes {
 		n := (start + i) % nodes
-		if !canVote(n) {
-			continue
+		if r.lasting&voters&(1<<n) != 0 && bits.OnesCount16(voters) >= majority && bits.OnesCount16(prompt&^(1<<n)) < majority {
+			return n, true
 		}
-		if possible++; r.failing&(1<<n) != 0 {
-			continue
-		}
-		if voters++; voters == 1 {
-			first = n
-		}
-		if held == AllNodes && r.lasting&(1<<n) != 0 {
-			held = n
+	}
+	return 0, false
+}
+
+// First returns the index of the node that the next attempt tries first, or AllNodes.
+// It is the first from [FirstNode] on that can vote, so competitors agree on it as long
+// as they see the same faults.
+func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
+	start, first, voters := FirstNode(r.key, nodes), AllNodes, 0
+	for i := range nodes {
+		if n := (start + i) % nodes; r.failing&(1<<n) == 0 && canVote(n) {
+			if voters++; voters == 1 {
+				first = n
+			}
 		}
 	}
 	switch spare := voters - quorum.Majority(nodes); {
-	case spare == 0 && voters == possible && held != AllNodes:
-		return held
 	case spare >= 0 && r.staged:
 		return first
 	case spare == 0 && r.same < bareRepeats && (r.attempts+1)%bareCheck != 0:

@@ -51,23 +51,12 @@ func TestContendersChooseFirstNode(t *testing.T) {
 		{"first node fails", "!aaaa !bbbb -c---", 0, 1},
 		{"first node has recovered", "!aaaa bbbbb", 0, 0},
 		{"bare majority", "", 2, 2},
-		{"bare majority, one holder for long", "--a-- --a-- --a-- --a--", 2, 2},
-		{"bare majority, holder lacks the first nodes", "--xya --z-- ----a", 2, 4},
-		{"bare majority, that holder has left", "--xya ----a ----b", 2, 2},
-		{"failed nodes may have recovered", "!!--a ----a ----a ----a ----a", 0, AllNodes},
-		{"one vote to spare", "-aaxy -aa-- -aa--", 1, AllNodes},
+		{"bare majority, one holder for long", "--a-- --a-- --a-- --a--", 2, AllNodes},
 		{"no majority", "---aa ---bb", 3, AllNodes},
 		{"majority fails", "aaaaa bb!!!", 0, AllNodes},
 	} {
 		c, first := NewContenders("k"), FirstNode("k", 5)
-		for attempt := range strings.FieldsSeq(test.attempts) {
-			replies := make([]Reply, len(attempt))
-			for i, r := range attempt {
-				holder := strings.Trim(string(r), "-!")
-				replies[(first+i)%5] = Reply{Voted: holder != "", Failed: r == '!', Holder: holder}
-			}
-			c.Learn(replies)
-		}
+		learn(&c, test.attempts)
 		got := c.First(5, func(i int) bool { return (i-first+5)%5 >= test.down })
 		if got != AllNodes {
 			got = (got - first + 5) % 5
@@ -75,5 +64,49 @@ func TestContendersChooseFirstNode(t *testing.T) {
 		if got != test.want {
 			t.Errorf("%s: first node is %d, want %d", test.name, got, test.want)
 		}
+	}
+}
+
+func TestContendersFindBlocker(t *testing.T) {
+	// Attempts are written as above. In states, a dot is a prompt node, "s" a slow one, and "x"
+	// one that cannot vote.
+	const none = -1
+	for _, test := range []struct {
+		name, attempts, states string
+		want                   int
+	}{
+		{"healthy nodes", "aaaaa aaaaa", ".....", none},
+		{"one vote to spare", "-aaxy -aa--", "x....", none},
+		{"holder seen once", "--xya", "xx...", none},
+		{"holder lacks the first nodes", "--xya --z-- ----a", "xx...", 4},
+		{"minority hangs", "--xya ----a", "ss...", 4},
+		{"all nodes are slow", "--xya ----a", "xxsss", 4},
+		{"holder has left", "--xya ----a ----b", "xx...", none},
+		{"failed nodes may have recovered", "!!xya ----a", ".....", none},
+		{"blocker has failed", "--xya ----a ----!", "xx...", none},
+		{"no majority", "--xya ----a", "xxx..", none},
+	} {
+		c, first := NewContenders("k"), FirstNode("k", 5)
+		learn(&c, test.attempts)
+		state := func(i int) byte { return test.states[(i-first+5)%5] }
+		got, ok := c.Blocker(5, func(i int) bool { return state(i) != 'x' }, func(i int) bool { return state(i) == '.' })
+		if got = (got - first + 5) % 5; !ok {
+			got = none
+		}
+		if got != test.want {
+			t.Errorf("%s: blocker is %d, want %d", test.name, got, test.want)
+		}
+	}
+}
+
+// learn passes attempts on five nodes to c.
+func learn(c *Contenders, attempts string) {
+	for attempt := range strings.FieldsSeq(attempts) {
+		replies := make([]Reply, len(attempt))
+		for i, r := range attempt {
+			holder := strings.Trim(string(r), "-!")
+			replies[(FirstNode(c.key, 5)+i)%5] = Reply{Voted: holder != "", Failed: r == '!', Holder: holder}
+		}
+		c.Learn(replies)
 	}
 }
