@@ -28,7 +28,7 @@ const (
 // It returns the final outcome and the votes. The votes of a round that has won are
 // nil, unless the goal is AllVoted.
 func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
-	firstDenied := r.staged && r.awaitFirst(ctx) == quorum.Denied
+	firstDenied := r.staging != atOnce && r.awaitFirst(ctx) == quorum.Denied
 	if r.anyAbsent {
 		r.askAbsent(ctx)
 	}
@@ -53,7 +53,7 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	answered := make(chan struct{})
 	r.OnReply(func(int, node.Reply) { close(answered) })
 	limit := r.timeout
-	if !r.needsFirst {
+	if r.staging == afterGrantOrDelay {
 		limit = min(limit, r.nodes.firstTimeout(first))
 	}
 	timer := clock.NewTimer(limit)
@@ -66,7 +66,7 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	timer.Stop()
 	r.OnReply(nil)
 	vote := r.vote(first)
-	proceeds := vote == quorum.Granted || vote == quorum.Pending && !r.needsFirst
+	proceeds := vote == quorum.Granted || vote == quorum.Pending && r.staging == afterGrantOrDelay
 	if proceeds {
 		r.timeout += clock.Now().Lower(r.start)
 	}
