@@ -416,10 +416,17 @@ func TestFencedAndUnfencedLeasesShareNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustCloseLocker(t, unfenced)
-	slices.Sort(counters)
+	copies := map[string]int{}
 	for _, s := range servers {
-		if keys := slices.Sorted(slices.Values(s.keys(t))); !slices.Equal(keys, counters) {
-			t.Errorf("%s has keys %q, want only the counters of the fenced keys", s.Addr(), keys)
+		for _, key := range s.keys(t) {
+			if copies[key]++; !slices.Contains(counters, key) {
+				t.Errorf("%s has the key %q, want only the counters of the fenced keys", s.Addr(), key)
+			}
+		}
+	}
+	for _, counter := range counters {
+		if copies[counter] < 2 { // a node that is slow to connect can miss every acquire
+			t.Errorf("%s is on %d nodes, want a majority", counter, copies[counter])
 		}
 	}
 }
