@@ -136,6 +136,9 @@ func TestOnlyServerMayBeSlow(t *testing.T) {
 			return newServerLocker(t, []Node{Redis(&redis.Options{Addr: p.Addr()})}, Config{BestEffort: true})
 		},
 		"new Locker with Strict, from a client": func(t *testing.T, p *redisproc.Proxy) *Locker {
+			if serverVersion(t) < 7 {
+				t.Skip("server may be too old for Strict")
+			}
 			client := redis.NewClient(&redis.Options{Addr: p.Addr(), DialTimeout: 2 * slowReply})
 			t.Cleanup(func() { client.Close() })
 			nodes, cfg := []Node{FromClient(client)}, Config{Strict: true, Fenced: true}
