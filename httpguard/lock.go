@@ -51,8 +51,11 @@ type Lease interface {
 // If there is no quorum, TryAcquire retries for 500 ms before it returns an
 // error. Later calls fail after a single attempt until a quorum is available
 // again. The caller must close locker after shutting down the HTTP server.
+//
+// [redlock.Locker.WithMaxWait] does not apply. The guard never waits for a holder, and a
+// short limit would make it take a busy moment for an outage.
 func Quorum(locker *redlock.Locker) Locker {
-	return quorumLocker{locker.WithoutFencing(), new(atomic.Bool)}
+	return quorumLocker{lockaccess.To(locker.WithoutFencing()).WithoutMaxWait(), new(atomic.Bool)}
 }
 
 type quorumLocker struct {

@@ -15,6 +15,7 @@ import (
 
 func init() {
 	lockaccess.Wrap = func(l any) any { return lockaccess.Access[*Locker](access{l.(*Locker)}) }
+	lockaccess.LeavesNoQuorum = func(e any) bool { return e.(QuarantineEvent).noQuorum }
 }
 
 // access implements [lockaccess.Access], which documents its methods.
@@ -40,6 +41,16 @@ func (a access) LatestFailure(key string) error {
 	failure = failure.clone()
 	failure.Op, failure.Key = "acquire", key
 	return failure
+}
+
+func (a access) MaxWait() (d time.Duration, limited bool) {
+	return max(0, a.l.maxWait), a.l.maxWait != noWaitLimit
+}
+
+func (a access) WithoutMaxWait() *Locker { return a.l.withoutWaitLimit() }
+
+func (a access) LimitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	return a.l.limitWait(ctx)
 }
 
 func (a access) WithoutNotice() *Locker {

@@ -39,11 +39,16 @@ import (
 // ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
 // finished. An invalid key returns ErrInvalid.
 func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
+	if l.maxWait == noWait {
+		return l.TryAcquire(ctx, key)
+	}
 	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
+	wait, stop := l.limitWait(ctx)
+	defer stop()
 	begun := l.clock.Now()
-	return l.finishAcquire(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
+	return l.finishAcquire(ctx, "acquire", key, begun, l.waitForKey(wait, key, begun))
 }
 
 // TryAcquire acquires key if it is free, without waiting for a holder. If
@@ -69,8 +74,10 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
+	wait, stop := l.limitWait(ctx)
+	defer stop()
 	begun := l.clock.Now()
-	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
+	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(wait, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
 }
 
 // An attemptPlan specifies how an attempt queries the nodes.
@@ -174,7 +181,7 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) error {
 	if err := l.awaitSignal(ctx, l.ready); err != nil {
 		return err
 	}
-	if l.isReentrant(ctx, key) {
+	if l.isReentrant(callerContext(ctx), key) {
 		return errReentrant
 	}
 	if !l.beginCall() {
@@ -202,9 +209,15 @@ func (l *Locker) registerLease(res result) result {
 func (l *Locker) finishAcquire(ctx context.Context, op, key string, begun clock.Instant, res result) (*Lease, error) {
 	if err := res.err; err != nil {
 		err.Op, err.Key, err.Elapsed = op, key, l.clock.Now().Lower(begun)
-		l.trace.acquireFailed(ctx, err)
-		return nil, err
+		return nil, l.reportFailure(ctx, err)
 	}
 	l.traceAcquired(ctx, res.lease, begun)
 	return res.lease, nil
+}
+
+// reportFailure completes the error of a call, passes it to Trace.Acquired and returns it.
+func (l *Locker) reportFailure(ctx context.Context, err *AttemptError) error {
+	l.explainInterruption(err, l.clock.Now())
+	l.trace.acquireFailed(callerContext(ctx), err)
+	return err
 }

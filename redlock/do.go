@@ -77,7 +77,7 @@ func (l *Locker) do(ctx context.Context, key string, acquire func(context.Contex
 		return err
 	}
 	lease.KeepAlive()
-	return l.runUnder(ctx, []*Lease{lease}, func(ctx context.Context) error { return fn(ctx, lease) })
+	return l.runUnder(callerContext(ctx), []*Lease{lease}, func(ctx context.Context) error { return fn(ctx, lease) })
 }
 
 // runUnder calls fn and then releases leases, which must be sorted by key.

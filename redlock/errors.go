@@ -111,8 +111,8 @@ func (reentrantError) Unwrap() error { return ErrHeld }
 // operation, or both.
 type AttemptError struct {
 	// Op is the operation that failed: "acquire", "extend", "release", "inspect",
-	// "hand over", "take over", "resume" or, in package jobs, "read job record" or
-	// "write job record".
+	// "hand over", "take over", "resume", "ready" or, in package jobs,
+	// "read job record" or "write job record".
 	Op string
 	// Key is the lock's key, without Config.KeyPrefix.
 	Key string
@@ -137,7 +137,10 @@ type AttemptError struct {
 // except those whose reply was not needed. If the lease expired after a failed
 // renewal, it lists the nodes of that renewal instead. Votes has the full details.
 func (e *AttemptError) Error() string {
-	parts := []string{fmt.Sprintf("%s%s %q", errorPrefix, e.Op, e.Key)}
+	parts := []string{errorPrefix + e.Op}
+	if e.Key != "" {
+		parts[0] += fmt.Sprintf(" %q", e.Key)
+	}
 	for _, cause := range e.causes {
 		if cause == ErrHeld {
 			parts = append(parts, e.describeHeld())
@@ -160,8 +163,12 @@ func (e *AttemptError) Unwrap() []error { return e.causes }
 // contextError returns an error that wraps both ctx.Err and ctx's cause. A
 // cause that comes from this package is quoted instead of wrapped: it belongs
 // to another operation, such as the first failure in an errgroup, so errors.Is
-// must not match it.
+// must not match it. The end of a wait limit is not a context's error.
 func contextError(ctx context.Context) error {
+	if err := waitLimitReached(ctx); err != nil {
+		return err
+	}
+	ctx = callerContext(ctx)
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if containsLockError(cause) {
 		return fmt.Errorf("%w: %s", err, unprefixed(cause))
@@ -260,7 +267,7 @@ func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, caus
 // waiting may not help in that case.
 func (e *AttemptError) describeHeld() string {
 	if e.Local {
-		return "held by this process (locks are not re-entrant)"
+		return "held by this process"
 	}
 	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client")
 	held := slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Holder != "" && !v.Readers && !v.Reserved })

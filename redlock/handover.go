@@ -196,8 +196,10 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
+	wait, stop := l.limitWait(ctx)
+	defer stop()
 	begun := l.clock.Now()
-	return l.finishAcquire(ctx, op, key, begun, l.tryInherit(ctx, key, Token(token), number, begun, get))
+	return l.finishAcquire(ctx, op, key, begun, l.tryInherit(wait, key, Token(token), number, begun, get))
 }
 
 // tryInherit waits for any other attempt on key that bypasses the Locker's

@@ -59,7 +59,7 @@ func (l *Locker) newLease(ctx context.Context, key string, claim *round.Claim, f
 	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
 	return &Lease{
 		locker: l, key: key, token: claim.Token(), fence: fencing, attempts: 1,
-		acquiredAt: now, holdStart: now, claim: claim, parent: ctx,
+		acquiredAt: now, holdStart: now, claim: claim, parent: callerContext(ctx),
 		start: start, validity: span, promised: start.Lower(now) + span,
 	}
 }

@@ -27,12 +27,13 @@ type Locker struct {
 	ttl         time.Duration
 	nodeTimeout time.Duration
 	notice      time.Duration
-	fenced      bool // Config.Fenced, unless WithoutFencing cleared it
-	shared      bool // leases are shared; see asReader
+	maxWait     time.Duration // the limit of WithMaxWait, noWait or noWaitLimit
+	fenced      bool          // Config.Fenced, unless WithoutFencing cleared it
+	shared      bool          // leases are shared; see asReader
 }
 
-// core is the state that a Locker shares with those derived from it by WithTTL
-// and WithoutFencing.
+// core is the state that a Locker shares with those derived from it by WithMaxWait,
+// WithTTL and WithoutFencing.
 //
 // Lock order: the watchdog's or the queue's mutex, then a lease's, then that of
 // a lane (a node's queue of operations). lifetime.stateMu and the mutexes of

@@ -74,6 +74,9 @@ func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, erro
 // acquires all its keys in one call. If the calls of a Locker keep timing out on a later
 // key, the newest gets an earlier key first, because it has the most time left.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) {
+	if l.maxWait == noWait {
+		return l.TryAcquireAll(ctx, keys)
+	}
 	return l.acquireSet(ctx, keys, (*keySet).waitForAll)
 }
 
@@ -121,9 +124,10 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 	}
 	s := &keySet{locker: l, keys: keys, window: batchSize}
 	defer s.releaseFrom(ctx, 0) // also if a hook or Config.Backoff panics
-	if failure := acquire(s, ctx); failure != nil {
-		l.trace.acquireFailed(ctx, failure)
-		return nil, failure
+	wait, stop := l.limitWait(ctx)
+	defer stop()
+	if failure := acquire(s, wait); failure != nil {
+		return nil, l.reportFailure(ctx, failure)
 	}
 	leases, now := make(Leases, len(keys)), l.clock.Now()
 	for _, lease := range s.held {
@@ -236,7 +240,7 @@ func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) result {
 	})
 	for _, lease := range leases {
 		if lease != nil {
-			l.traceAcquired(ctx, lease, begun)
+			l.traceAcquired(callerContext(ctx), lease, begun)
 		}
 	}
 	if i := slices.Index(leases, nil); i >= 0 {
@@ -262,7 +266,7 @@ func (s *keySet) firstEnded() int {
 func (s *keySet) releaseFrom(ctx context.Context, i int) {
 	surplus := slices.DeleteFunc(s.held[i:], (*Lease).isZero)
 	s.held = s.held[:i]
-	releaseAll(ctx, surplus)
+	releaseAll(callerContext(ctx), surplus)
 }
 
 func releaseAll(ctx context.Context, leases []*Lease) error {

@@ -216,10 +216,12 @@ func (c *core) laneConfig(i int, name string, nodeTimeout time.Duration) lane.Co
 			if up {
 				c.listener.Restart(i)
 			}
-			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
+			now := c.clock.Now()
+			started := c.voters.NewQuarantine(i, now) // only a new connection starts one
+			noQuorum := started != nil && c.hasLostQuorum(now)
 			hooks.submit(func() {
 				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})
-				c.trace.quarantined(name, started)
+				c.trace.quarantined(name, started, noQuorum)
 			})
 		},
 	}

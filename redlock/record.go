@@ -25,7 +25,7 @@ func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.
 	l := a.l
 	r := &recordReading{locker: l, key: key}
 	r.store = recordstore.Store{Nodes: l.nodes, Clock: l.clock, Timeout: l.nodeTimeout, Key: l.prefixedKey(key) + suffix}
-	return r, r.requireQuorum(ctx, "read job record", func() (votes []round.Vote) {
+	return r, r.requireQuorum(ctx, "read job record", func(ctx context.Context) (votes []round.Vote) {
 		r.snapshot, votes = r.store.Read(ctx)
 		return votes
 	})
@@ -39,36 +39,39 @@ func (r *recordReading) Repair(ctx context.Context) {
 	repairs := r.snapshot.Copies.Repairs()
 	if l := r.locker; slices.ContainsFunc(repairs, jobrecord.Record.Exists) && l.beginCall() {
 		defer l.endCall()
-		r.store.Write(ctx, r.snapshot, repairs)
+		r.store.Write(callerContext(ctx), r.snapshot, repairs)
 	}
 }
 
 func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) error {
 	next = r.snapshot.Copies.Next(next)
 	next.Name = r.locker.cfg.Name
-	return r.requireQuorum(ctx, "write job record", func() []round.Vote {
+	return r.requireQuorum(ctx, "write job record", func(ctx context.Context) []round.Vote {
 		return r.store.Write(ctx, r.snapshot, slices.Repeat(jobrecord.Copies{next}, r.locker.nodes.Len()))
 	})
 }
 
 // requireQuorum calls request, and returns an error unless a majority grants it. It also
 // fails if the call is interrupted, because a node that was not awaited may have the only copy.
-func (r *recordReading) requireQuorum(ctx context.Context, op string, request func() []round.Vote) error {
+// For that reason, a wait limit ends the call only if no majority has replied.
+func (r *recordReading) requireQuorum(ctx context.Context, op string, request func(context.Context) []round.Vote) error {
 	l := r.locker
 	begun := l.clock.Now()
 	var cast []round.Vote
 	if l.awaitSignal(ctx, l.ready) == nil && l.beginCall() {
 		defer l.endCall()
-		if cast = request(); recordstore.HasQuorum(cast) && l.interruption(ctx) == nil {
+		if cast = request(ctx); recordstore.HasQuorum(cast) && waitLimitReached(ctx) != nil {
+			ctx = callerContext(ctx)
+			cast = request(ctx)
+		}
+		if recordstore.HasQuorum(cast) && l.interruption(ctx) == nil {
 			return nil
 		}
 	}
 	votes, now := l.exportVotes(cast), l.clock.Now()
 	l.markQuarantined(votes, now)
-	err := &AttemptError{
+	return l.reportFailure(ctx, &AttemptError{
 		Op: op, Key: r.key, Attempts: min(1, len(votes)), Votes: votes,
 		Elapsed: now.Lower(begun), causes: []error{l.outcomeError(ctx, quorum.Short)},
-	}
-	l.trace.acquireFailed(ctx, err)
-	return err
+	})
 }

@@ -49,7 +49,7 @@ func TestSharedExcludesOnlyWriters(t *testing.T) {
 		if writer.Shared() || writer.Fence() == 0 || (*Lease)(nil).Shared() {
 			s.Error("exclusive lease is shared or has no fence")
 		}
-		for reader, holder := range map[*Locker]string{a: "this process (locks are not re-entrant)", b: "a"} {
+		for reader, holder := range map[*Locker]string{a: "this process", b: "a"} {
 			_, err := reader.TryAcquireShared(s.Context(), "k")
 			s.wantDenial(err, `redlock: acquire "k": held by `+holder)
 		}

@@ -36,6 +36,9 @@ const gateTTL = 2 * time.Second
 // served at most n of its calls. With [Config.Fair], processes get the gate in order of
 // arrival, and only a slot that nobody is waiting for can go to a newcomer.
 func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
+	if l.maxWait == noWait {
+		return l.TryAcquireSlot(ctx, key, n)
+	}
 	return l.acquireSlot(ctx, key, n, (*semaphore).wait)
 }
 
@@ -80,8 +83,10 @@ func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire fun
 			return nil, err
 		}
 	}
+	wait, stop := l.limitWait(ctx)
+	defer stop()
 	begun := l.clock.Now()
-	res := acquire(&semaphore{*l, key, n}, ctx)
+	res := acquire(&semaphore{*l.withoutWaitLimit(), key, n}, wait) // calls with different limits share a line
 	if res.err != nil {
 		res.err.slots, res.err.Local = n, false
 	}
@@ -118,7 +123,7 @@ type slotResult struct {
 // slotFinder acquires the slots.
 func (s *semaphore) wait(ctx context.Context) result {
 	l := &s.locker
-	if !slices.ContainsFunc(s.slots(), func(slot string) bool { return !l.isReentrant(ctx, slot) }) {
+	if !slices.ContainsFunc(s.slots(), func(slot string) bool { return !l.isReentrant(callerContext(ctx), slot) }) {
 		return failedResult(errReentrant)
 	}
 	if err := l.beginAcquire(ctx, s.gate()); err != nil {
@@ -140,10 +145,10 @@ func (s *semaphore) wait(ctx context.Context) result {
 			panic(g.panicked)
 		case g.err != nil:
 			return result{err: g.err}
-		case g.lease.adopt(ctx):
+		case g.lease.adopt(callerContext(ctx)):
 			return result{lease: g.lease}
 		default:
-			g.lease.Release(ctx) // it ended while the gate was being released
+			g.lease.Release(callerContext(ctx)) // it ended while the gate was being released
 		}
 	}
 }

@@ -117,6 +117,8 @@ type QuarantineEvent struct {
 	Cause QuarantineCause // kind of event that started the quarantine
 	Why   string          // description of that event, such as "restarted 3s ago"
 	For   time.Duration   // time until the node votes again
+
+	noQuorum bool // too few other nodes can vote; for package tracelog
 }
 
 // Join returns a Trace that calls the hooks of a and then those of b. Either may be
@@ -220,9 +222,9 @@ func (t *Trace) nodeChanged(e NodeEvent) {
 	}
 }
 
-func (t *Trace) quarantined(name string, q *QuarantineError) {
+func (t *Trace) quarantined(name string, q *QuarantineError, noQuorum bool) {
 	if t.Quarantined != nil && q != nil {
-		t.Quarantined(QuarantineEvent{Node: name, Cause: q.Cause, Why: q.Why, For: q.For})
+		t.Quarantined(QuarantineEvent{Node: name, Cause: q.Cause, Why: q.Why, For: q.For, noQuorum: noQuorum})
 	}
 }
 

@@ -4,10 +4,12 @@
 //	idempotency.Config{Trace: tracelog.Idempotency(slog.Default())}
 //
 // Events that need investigation are logged at level Warn, notable events at
-// Info, and routine events at Debug. Each record is logged with the context of
-// the call that caused it, so a handler can add request attributes. Lock keys
-// are logged verbatim. Idempotency keys and lock tokens are logged only as
-// digests.
+// Info, and routine events at Debug. A quarantine that leaves no quorum is always
+// a warning, with the attribute quorum=false.
+//
+// Each record is logged with the context of the call that caused it, so a handler
+// can add request attributes. Lock keys are logged verbatim. Idempotency keys and
+// lock tokens are logged only as digests.
 package tracelog
 
 import (
@@ -16,6 +18,7 @@ import (
 	"log/slog"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -49,8 +52,12 @@ func Lock(log *slog.Logger) *redlock.Trace {
 			write(context.Background(), log, at, "node", e.Err, slog.String("node", e.Node), slog.Bool("up", e.Up))
 		},
 		Quarantined: func(e redlock.QuarantineEvent) {
-			write(context.Background(), log, quarantineLevel(e.Cause), "quarantine", nil, slog.String("node", e.Node),
-				slog.String("cause", string(e.Cause)), slog.String("why", e.Why), slog.Duration("left", e.For))
+			at := quarantineLevel(e.Cause)
+			about := []slog.Attr{slog.String("node", e.Node), slog.String("cause", string(e.Cause)), slog.String("why", e.Why), slog.Duration("left", e.For)}
+			if lockaccess.LeavesNoQuorum(e) {
+				at, about = slog.LevelWarn, append(about, slog.Bool("quorum", false))
+			}
+			write(context.Background(), log, at, "quarantine", nil, about...)
 		},
 	}
 }

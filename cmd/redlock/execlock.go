@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -18,75 +19,46 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 // acquire calls fn under the lock, after waiting for up to s.wait. Only the wait
 // depends on ctx, so fn must ignore its own context.
 func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
-	call := jobcall.New(clock.System{}.Now())
-	waitCtx, cancel := context.WithTimeout(jobcall.WithOptions(ctx, jobcall.Options{Call: call}), s.wait)
-	defer cancel()
-	ctx = jobcall.WithOptions(ctx, jobcall.Options{Call: call, NoWait: true})
-	err := s.try(ctx, locker, fn)
-	if !s.mayRetry(err) || waitCtx.Err() != nil {
-		return err
+	// Unlike jobs.Once, exec also waits for an earlier tick's run, which takes several calls.
+	begun := clock.System{}.Now()
+	lockaccess.To(locker).Retries().JoinAll(begun)
+	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
+
+	first := s.do(ctx, locker.WithMaxWait(0), fn)
+	if !s.mayRetry(first) || ctx.Err() != nil || left() <= 0 {
+		return first
 	}
 	if s.wait == unlimited { // wrong addresses would otherwise never be reported
-		s.report(stderr, isTerminal(stderr) || !errors.Is(err, redlock.ErrHeld), "waiting: %s", message(err))
+		s.report(stderr, isTerminal(stderr) || !errors.Is(first, redlock.ErrHeld), "waiting: %s", message(first))
 	} else {
-		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
+		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(first))
 	}
-	if err := s.await(waitCtx, locker, fn); !s.mayRetry(err) {
-		return err
+	err := s.do(ctx, locker.WithMaxWait(s.wait), fn)
+	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
+	for n := 0; s.mayRetry(err) && errors.Is(err, jobs.ErrSkipped) && left() > 0; n++ {
+		clock.Sleep(ctx, clock.System{}, min(backoff(n), left())) // the next call reports a cancellation
+		err = s.do(ctx, locker.WithMaxWait(left()), fn)
 	}
-	// A waiter's last attempt may have split the vote with other waiters, which
-	// looks like an outage if a node is down. A try resolves that.
-	return s.try(ctx, locker, fn)
+	if s.mayRetry(err) && errors.Is(first, redlock.ErrHeld) && errors.Is(err, redlock.ErrNoQuorum) {
+		// The limit may have been shorter than a round trip, which is no outage.
+		return s.do(ctx, locker.WithMaxWait(0), fn)
+	}
+	return err
 }
 
-// try calls fn if the lock is free.
-func (s execSettings) try(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
+// do calls fn under the lock, after waiting for as long as locker allows.
+func (s execSettings) do(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
 	switch {
 	case s.atLeast > 0:
 		return jobs.Once(ctx, locker, s.key, s.atLeast, fn)
 	case s.every > 0:
 		return jobs.Ensure(ctx, locker, s.key, s.every, fn)
 	case s.shared:
-		lease, err := locker.TryAcquireShared(ctx, s.key)
-		return runAcquired(ctx, lease, err, fn)
-	case s.slots > 0:
-		lease, err := locker.TryAcquireSlot(ctx, s.key, s.slots)
-		return runAcquired(ctx, lease, err, fn)
-	}
-	return locker.TryDo(ctx, s.key, fn)
-}
-
-// runAcquired does the rest of TryDo's work, given the results of an acquire.
-func runAcquired(ctx context.Context, lease *redlock.Lease, err error, fn lockedFunc) error {
-	if err != nil {
-		return err
-	}
-	lease.KeepAlive()
-	err = fn(ctx, lease)
-	if lost := lease.Release(ctx); errors.Is(lost, redlock.ErrLost) {
-		return errors.New(lost.Error()) // not wrapped, so that redlock.Ran is true
-	}
-	return err
-}
-
-// await calls fn once the lock is free, unless ctx is done first.
-func (s execSettings) await(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
-	switch {
-	case s.every > 0:
-		return jobs.Ensure(ctx, locker, s.key, s.every, fn)
-	case s.shared:
 		return locker.DoShared(ctx, s.key, fn)
 	case s.slots > 0:
 		return locker.DoSlot(ctx, s.key, s.slots, fn)
-	case s.atLeast == 0:
-		return locker.Do(ctx, s.key, fn)
 	}
-	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
-	for n := 0; ; n++ {
-		if err := s.try(ctx, locker, fn); !s.mayRetry(err) || clock.Sleep(ctx, clock.System{}, backoff(n)) != nil {
-			return err
-		}
-	}
+	return locker.Do(ctx, s.key, fn)
 }
 
 // mayRetry reports whether the command has not run, for a reason that is worth waiting out.

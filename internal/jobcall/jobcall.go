@@ -2,7 +2,6 @@
 package jobcall
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -59,23 +58,4 @@ func (c *Call) Abandoned() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.abandoned)
-}
-
-// Options let redlock exec, which has its own rules for waiting, divide a call into attempts.
-type Options struct {
-	Call   *Call // the call that the attempt belongs to, or nil for a new one
-	NoWait bool  // Ensure makes only one attempt
-}
-
-type optionsKey struct{}
-
-// WithOptions returns a context that passes o to jobs.Once or jobs.Ensure.
-func WithOptions(ctx context.Context, o Options) context.Context {
-	return context.WithValue(ctx, optionsKey{}, o)
-}
-
-// OptionsOf returns the Options in ctx, or zero.
-func OptionsOf(ctx context.Context) Options {
-	o, _ := ctx.Value(optionsKey{}).(Options)
-	return o
 }

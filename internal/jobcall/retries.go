@@ -21,7 +21,8 @@ const maxRetryDelay = 10 * time.Minute
 type Retries struct {
 	mu       sync.Mutex // guards the fields below
 	failures map[string]failure
-	sweepAt  int // the number of failures at which the old ones are deleted
+	sweepAt  int   // the number of failures at which the old ones are deleted
+	only     *Call // see JoinAll
 }
 
 type failure struct {
@@ -32,10 +33,21 @@ type failure struct {
 
 func (f failure) isRecent(now clock.Instant) bool { return now.Lower(f.at) < f.window }
 
+// JoinAll makes all later calls retries of one that begins now, however far apart they are.
+// It is for a process that exists for one tick of one job.
+func (r *Retries) JoinAll(now clock.Instant) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.only = New(now)
+}
+
 // Begin returns the call for key that has recently failed, or else a new one.
 func (r *Retries) Begin(key string, now clock.Instant) *Call {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.only != nil {
+		return r.only
+	}
 	if f, ok := r.failures[key]; ok && f.isRecent(now) {
 		return f.call
 	}

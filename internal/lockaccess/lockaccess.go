@@ -14,6 +14,10 @@ import (
 // Wrap implements To. Package redlock sets it.
 var Wrap func(locker any) any
 
+// LeavesNoQuorum reports whether too few other nodes could vote at the time of event, which
+// must be a redlock.QuarantineEvent. Package redlock sets it.
+var LeavesNoQuorum func(event any) bool
+
 // To returns the internals of locker, which must be a *redlock.Locker.
 func To[L any](locker L) Access[L] { return Wrap(locker).(Access[L]) }
 
@@ -32,6 +36,14 @@ type Access[L any] interface {
 	HeldError(key string) error
 	// LatestFailure returns why the calls that wait for key have not got it, or nil.
 	LatestFailure(key string) error
+
+	// MaxWait returns the limit of WithMaxWait, if there is one.
+	MaxWait() (d time.Duration, limited bool)
+	// LimitWait returns a context that also ends at a positive limit. Given that context, Sleep,
+	// ReadRecord and the Do of a Locker without a limit behave as if the limit were theirs.
+	LimitWait(ctx context.Context) (context.Context, context.CancelFunc)
+	// WithoutMaxWait returns a Locker that has no wait limit.
+	WithoutMaxWait() L
 
 	// WithoutNotice returns a Locker that ignores Config.Notice.
 	WithoutNotice() L

@@ -65,8 +65,8 @@ type term struct {
 // Config.MaxHold limits each term.
 //
 // StartElector returns after one attempt to acquire key, so that the first call of
-// IsLeader has the result. It returns an error only if key is invalid, ctx is done
-// or locker is closed.
+// IsLeader has the result. [redlock.Locker.WithMaxWait] limits only that attempt. It
+// returns an error only if key is invalid, ctx is done or locker is closed.
 func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead func(ctx context.Context, lease *redlock.Lease)) (*Elector, error) {
 	ctx, stop := context.WithCancel(ctx)
 	e := &Elector{locker: locker, key: key, stop: stop, done: make(chan struct{})}
@@ -76,6 +76,7 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 		e.serve(ctx, lease, lead, started)
 		return nil
 	}
+	patient := lockaccess.To(locker).WithoutMaxWait()
 	go func() {
 		defer close(e.done)
 		defer stop()
@@ -91,7 +92,7 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 			if redlock.Ran(err) && clock.Sleep(ctx, clock.System{}, termPause) != nil {
 				return
 			}
-			err = locker.Do(ctx, key, serve)
+			err = patient.Do(ctx, key, serve)
 			if !redlock.Ran(err) {
 				return // Do retries all failures that can pass
 			}

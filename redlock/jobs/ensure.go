@@ -3,8 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/jobcall"
@@ -15,7 +13,8 @@ import (
 // Ensure runs a job at least once per period. It waits for the lock on key and calls fn,
 // unless a run has succeeded within the last period or since this call began. A waiting host
 // thus takes over if a run fails or its host crashes, and a call at startup makes up for a
-// missed run. Ensure also waits through outages, until ctx is done.
+// missed run. Ensure also waits through outages, until ctx is done or the limit of
+// [redlock.Locker.WithMaxWait] is reached.
 //
 // A run succeeds if fn returns nil before its lease is known to be lost, so it must return an
 // error if it stops early. Ensure then asks the nodes whether the lock was freed; a run for which
@@ -32,31 +31,26 @@ func Ensure(ctx context.Context, locker *redlock.Locker, key string, period time
 	if err := cmp.Or(err, checkHold("period", period)); err != nil {
 		return err
 	}
-	options := jobcall.OptionsOf(ctx)
-	j.call = cmp.Or(options.Call, jobcall.New(j.access.Now()))
-	if options.NoWait {
-		return j.tryPeriod(ctx, locker.TryDo)
+	j.call = jobcall.New(j.access.Now())
+	if limit, limited := j.waitLimit.MaxWait(); limited && limit == 0 {
+		return j.tryPeriod(ctx, ctx)
 	}
-	var outage error
-	for n := 0; ; n++ {
-		switch err := j.tryPeriod(ctx, locker.Do); {
-		case redlock.Ran(err), errors.Is(err, redlock.ErrHeld):
-			return err
-		case ctx.Err() == nil && !errors.Is(err, redlock.ErrClosed):
-			outage = err
-		case outage == nil:
-			return err
-		}
-		if err := j.access.Sleep(ctx, j.access.Backoff(n)); err != nil {
-			return fmt.Errorf("jobs: %w: %w", err, outage)
-		}
-	}
+	return j.tryThroughOutages(ctx, j.tryPeriod, j.access.Backoff)
 }
 
-// tryPeriod runs the job if it is due, and takes the lock with do.
-func (j *job) tryPeriod(ctx context.Context, do func(context.Context, string, lockedFunc) error) error {
-	if err := j.checkDue(ctx); err != nil { // most calls end here, without the lock
+// tryPeriod is the tryFunc of Ensure.
+func (j *job) tryPeriod(ctx, wait context.Context) error {
+	if err := j.checkDue(wait); err != nil { // most calls end here, without the lock
 		return err
+	}
+	do := func(ctx context.Context, key string, fn lockedFunc) error {
+		// With a limit, try first: a hung minority may have made the reading use it up.
+		if limit, limited := j.waitLimit.MaxWait(); limited {
+			if err := j.locker.TryDo(ctx, key, fn); redlock.Ran(err) || limit == 0 || wait.Err() != nil {
+				return err
+			}
+		}
+		return j.locker.Do(wait, key, fn)
 	}
 	return j.run(ctx, do, func(ctx context.Context, lease *redlock.Lease) error {
 		if err := j.checkDue(ctx); err != nil {

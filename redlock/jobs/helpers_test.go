@@ -120,17 +120,6 @@ func (c customConn) Send(ctx context.Context, ops []*redlock.Op) (err error) {
 	return c.Conn.Send(ctx, ops)
 }
 
-// retryOnce is the recipe in docs/jobs.md.
-func retryOnce(ctx context.Context, locker *redlock.Locker, key string, hold, wait time.Duration, job func(context.Context, *redlock.Lease) error) error {
-	for start := time.Now(); ; {
-		err := jobs.Once(ctx, locker, key, hold, job)
-		if redlock.Ran(err) || !errors.Is(err, redlock.ErrNoQuorum) || time.Since(start) > wait {
-			return err // ErrSkipped: another host has this tick, or the last run is still going
-		}
-		time.Sleep(min(hold/10, time.Second))
-	}
-}
-
 func wantResult(t *testing.T, err error, want string) {
 	t.Helper()
 	if outcome(err) != want {

@@ -32,11 +32,12 @@ import (
 //   - another error of package redlock, such as ErrNoQuorum, or ctx's error. It
 //     is possible that no host has run this tick.
 //
-// It is safe to retry ErrNoQuorum with the same Locker, after a pause that is shorter than
-// both hold and ten minutes. Such a call counts as having begun with the one that failed, so
-// stop retrying that long before the next tick, or this host may skip it too. A retry returns
-// ErrTooSlow if it can no longer tell whether the tick has run, as after 57 minutes without a
-// quorum.
+// Once makes one attempt or, with [redlock.Locker.WithMaxWait], waits that long for an outage
+// to end. Keep the limit below the period minus the hold. It returns ErrTooSlow if it can no
+// longer tell whether the tick has run, as after 57 minutes without a quorum.
+//
+// A call that follows a failure with the same Locker, sooner than both hold and ten minutes,
+// counts as a retry that began with the failed call.
 func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
 	j, err := newJob(locker, key, hold, fn)
 	if err != nil {
@@ -51,22 +52,30 @@ func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Dur
 		}
 	}
 	retries := j.access.Retries()
-	if j.call = jobcall.OptionsOf(ctx).Call; j.call == nil {
-		j.call = retries.Begin(key, j.access.Now())
+	j.call = retries.Begin(key, j.access.Now())
+	if limit, _ := j.waitLimit.MaxWait(); limit > 0 {
+		err = j.tryThroughOutages(ctx, j.tryTick, j.tickPause)
+	} else {
+		err = j.tryTick(ctx, ctx)
 	}
-	err = j.tryTick(ctx)
 	if !redlock.Ran(err) && !errors.Is(err, ErrSkipped) && !errors.Is(err, jobcall.ErrUnknown) {
 		retries.Fail(key, j.call, hold, j.access.Now())
 	}
 	return err
 }
 
-// tryTick makes one attempt to run the tick.
-func (j *job) tryTick(ctx context.Context) error {
+// tickPause returns the delay after the nth failure of tryTick. It grows to half a second,
+// because each failure is traced.
+func (j *job) tickPause(n int) time.Duration {
+	return max(j.access.Backoff(n), time.Duration(min(n, 20))*25*time.Millisecond)
+}
+
+// tryTick is the tryFunc of Once.
+func (j *job) tryTick(ctx, wait context.Context) error {
 	// Read the record and claim the tick first, so that only its winner tries the lock.
 	// Otherwise a late host could hold the lock, just to find its tick taken, when the next
 	// tick needs it.
-	if _, err := j.checkTick(ctx); err != nil {
+	if _, err := j.checkTick(wait); err != nil {
 		return j.checkQuarantinedClaim(ctx, err)
 	}
 	claim, err := j.claimTick(ctx)

@@ -114,7 +114,7 @@ func runTicks(t *testing.T, settings string) {
 		due := time.Unix(0, first).Add(tickPeriod * time.Duration(tick) / time.Duration(*tickJobs))
 		time.Sleep(due.Sub(c.Now().Wall()))
 		calls.Go(func() {
-			err := retryOnce(t.Context(), l, fmt.Sprint("job", tick%*tickJobs), tickHold, time.Minute, func(context.Context, *redlock.Lease) error {
+			err := jobs.Once(t.Context(), l.WithMaxWait(time.Minute), fmt.Sprint("job", tick%*tickJobs), tickHold, func(context.Context, *redlock.Lease) error {
 				fmt.Println("ran tick", tick)
 				return nil
 			})

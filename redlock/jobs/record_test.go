@@ -219,7 +219,7 @@ func TestOnceRetriesNeverRepeatTick(t *testing.T) {
 			for range 2 {
 				time.Sleep(hold/2 - 300*time.Millisecond)
 				calls.Go(func() {
-					if err := retryOnce(t.Context(), b.Locker, "job", hold, day, succeed); !errors.Is(err, want) || redlock.Ran(err) {
+					if err := jobs.Once(t.Context(), b.WithMaxWait(day), "job", hold, succeed); !errors.Is(err, want) || redlock.Ran(err) {
 						t.Errorf("after an outage of %v: got %v, want %v", outage, err, want)
 					}
 				})
@@ -238,7 +238,7 @@ func TestOnceRunsNextTickAfterRetriesHaveEnded(t *testing.T) {
 		wantOutcome(t, c.host(t, redlock.Config{}).Locker, "ran")
 		h.cutOff(true)
 		time.AfterFunc(58*time.Second, func() { h.cutOff(false) })
-		wantResult(t, retryOnce(t.Context(), h.Locker, "job", hold, 35*time.Second, succeed), "outage")
+		wantResult(t, jobs.Once(t.Context(), h.WithMaxWait(35*time.Second), "job", hold, succeed), "outage")
 		time.Sleep(time.Until(start.Add(time.Minute)))
 		wantOutcome(t, h.Locker, "ran")
 	})

@@ -209,6 +209,19 @@ func (l *Lane) Standing(now clock.Instant) error {
 	return l.rejectReason(now)
 }
 
+var errConnecting = errors.New("still connecting")
+
+// Disconnection returns the reason why the lane has no connection, or nil. Unlike Standing,
+// it does so while calls are queued for the next one.
+func (l *Lane) Disconnection() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.state == connecting {
+		return errConnecting
+	}
+	return l.reason
+}
+
 // Latency returns how long the node took for its most recent reply.
 func (l *Lane) Latency() time.Duration { return time.Duration(l.latency.Load()) }
 

@@ -11,6 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
+// IsCluster reports whether c is a client of a Redis Cluster, rather than a cluster client
+// with its own slot map, such as one for Sentinel.
+func IsCluster(c redis.UniversalClient) bool {
+	cluster, ok := c.(clusterClient)
+	return ok && c != (*redis.ClusterClient)(nil) && cluster.Options().ClusterSlots == nil
+}
+
 // FromShards returns a node for each of [keyname.Shards] in the cluster behind c. If c is
 // not a client of a cluster, [Bind] rejects the nodes.
 func FromShards(c redis.UniversalClient) []node.Node {

@@ -72,6 +72,12 @@ func (n *Nodes) CannotVote(i int, now clock.Instant) error {
 // WasMet reports whether the first attempt to connect to node i has finished.
 func (n *Nodes) WasMet(i int) bool { return n.lanes[i].WasMet() }
 
+// Disconnection returns the reason why there is no connection to node i, or nil.
+func (n *Nodes) Disconnection(i int) error { return n.lanes[i].Disconnection() }
+
+// Silence returns how long node i has owed a connection or a reply, or zero.
+func (n *Nodes) Silence(i int, now clock.Instant) time.Duration { return n.lanes[i].Silence(now) }
+
 // Connect opens an additional connection to node i, unless its lane is failing.
 func (n *Nodes) Connect(ctx context.Context, i int) (node.Conn, error) {
 	if err := n.Standing(i, n.clock.Now()); err != nil {

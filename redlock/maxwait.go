@@ -1,0 +1,111 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// Special values of Locker.maxWait.
+const (
+	noWaitLimit time.Duration = 0
+	noWait      time.Duration = -1
+)
+
+// WithMaxWait returns a Locker whose calls give up if they have not got a lock after d,
+// even while Redis hangs. The limit never affects the lease or the work. If d is not
+// positive, calls make one try, as [Locker.TryAcquire] does.
+//
+// When the limit ends a call, [Ran] reports false, and the error wraps [ErrHeld] or
+// [ErrNoQuorum], but no context's error. The result shares all other state with l, and is
+// cheap enough to create for each call.
+func (l *Locker) WithMaxWait(d time.Duration) *Locker {
+	derived := *l
+	if derived.maxWait = d; d <= 0 {
+		derived.maxWait = noWait
+	}
+	return &derived
+}
+
+func (l *Locker) withoutWaitLimit() *Locker {
+	derived := *l
+	derived.maxWait = noWaitLimit
+	return &derived
+}
+
+// A waitContext is the context of a call while it waits for a lock. It ends with the caller's
+// context or at the limit of WithMaxWait. Leases, hooks and the work never see it.
+type waitContext struct {
+	context.Context
+	caller context.Context
+	limit  time.Duration
+}
+
+// Err asks the caller's context first, because that of a lease detects its expiry only then.
+func (c *waitContext) Err() error {
+	if err := c.caller.Err(); err != nil {
+		return err
+	}
+	return c.Context.Err()
+}
+
+// limitWait returns the context for the wait of a call with ctx. The caller must call stop.
+func (l *Locker) limitWait(ctx context.Context) (wait context.Context, stop context.CancelFunc) {
+	if l.maxWait <= 0 {
+		return ctx, func() {}
+	}
+	limited, stop := context.WithTimeout(ctx, l.maxWait)
+	return &waitContext{limited, ctx, l.maxWait}, stop
+}
+
+// callerContext undoes limitWait.
+func callerContext(ctx context.Context) context.Context {
+	if wait, ok := ctx.(*waitContext); ok {
+		return wait.caller
+	}
+	return ctx
+}
+
+// waitLimitReached returns a waitLimitError if ctx has ended only because of WithMaxWait,
+// and otherwise nil.
+func waitLimitReached(ctx context.Context) error {
+	if wait, ok := ctx.(*waitContext); ok && wait.Context.Err() != nil && wait.caller.Err() == nil {
+		return waitLimitError(wait.limit)
+	}
+	return nil
+}
+
+// A waitLimitError interrupts a call at the limit of WithMaxWait.
+type waitLimitError time.Duration
+
+func (e waitLimitError) Error() string { return fmt.Sprint("gave up after ", time.Duration(e)) }
+
+// explainInterruption completes the error of a call that its context or its wait limit
+// may have ended, so that it says what the call was waiting for.
+func (l *Locker) explainInterruption(e *AttemptError, now clock.Instant) {
+	limit, limited := errors.AsType[waitLimitError](e)
+	if !limited {
+		if len(e.Votes) == 0 && !hasAttemptResult(e) && (errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled)) {
+			e.Votes = l.obstacles(now)
+		}
+		return
+	}
+	// The latest finished attempt can be old, if short limits have interrupted all later ones.
+	standing, outage := l.standing(now, true)
+	switch {
+	case e.Local && l.queue.IsHeld(e.Key, now):
+	case outage:
+		e.causes, e.Votes, e.Local = []error{limit, ErrNoQuorum}, standing, false
+	case errors.Is(e, ErrHeld), errors.Is(e, ErrNoQuorum) && l.contendingVoters(e.Votes) == 0:
+	case e.Op == "acquire" && l.contendingVoters(e.Votes) != 0:
+		// A majority has voted. While another node is down, contention looks like an outage.
+		e.causes = []error{limit, ErrHeld}
+	default:
+		if e.causes = []error{limit, ErrNoQuorum}; len(e.Votes) == 0 {
+			e.Votes = l.silentVotes()
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package redlock
+
+import (
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+)
+
+// Open returns a Locker for the Redis behind client: one server, a Sentinel group or a
+// Cluster. cfg must set [Config.Strict] or [Config.BestEffort].
+//
+// It calls [New] with [FromShards] for a Cluster, unless [Config.KeyPrefix] has a hash tag,
+// and otherwise with [FromClient]. It does not wait for Redis; see [Locker.Ready].
+// Close the Locker before the client.
+func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
+	if !cfg.Strict && !cfg.BestEffort {
+		return nil, invalidf("Open needs Config.Strict or Config.BestEffort: a restart or failover can lose a lock that is still held, " +
+			"so set Strict if a second holder would do harm, and BestEffort otherwise")
+	}
+	if redisnode.IsCluster(client) && !keyname.HasHashTag(cfg.KeyPrefix) {
+		return New(FromShards(client), cfg)
+	}
+	n := FromClient(client)
+	if n == nil {
+		return nil, invalidf("the client passed to Open is nil")
+	}
+	return New([]Node{n}, cfg)
+}
