@@ -217,6 +217,7 @@ func (l *Locker) finishAcquire(ctx context.Context, op, key string, begun clock.
 
 // reportFailure completes the error of a call, passes it to Trace.Acquired and returns it.
 func (l *Locker) reportFailure(ctx context.Context, err *AttemptError) error {
+	err.nested = err.Local && l.enclosingContexts(ctx, err.Key) != nil
 	l.explainInterruption(err, l.clock.Now())
 	l.trace.acquireFailed(callerContext(ctx), err)
 	return err

@@ -142,16 +142,24 @@ type leaseContextKey struct{}
 // key with such a context cannot succeed, because the context is canceled
 // before the key becomes free.
 func (l *Locker) isReentrant(ctx context.Context, key string) bool {
-	type link struct{ ctx, lease context.Context }
-	var within []link // from ctx outwards
+	links := l.enclosingContexts(ctx, key)
+	return links != nil && !slices.ContainsFunc(links, func(l contextLink) bool { return mayOutlive(l.ctx, l.lease) })
+}
+
+// A contextLink is a context together with its nearest ancestor that belongs to a lease.
+type contextLink struct{ ctx, lease context.Context }
+
+// enclosingContexts returns the links from ctx outwards to the context of a held lease on
+// key, or nil if ctx does not descend from one.
+func (l *Locker) enclosingContexts(ctx context.Context, key string) (links []contextLink) {
 	for {
 		outer, ok := ctx.Value(leaseContextKey{}).(*leaseContext)
 		if !ok {
-			return false
+			return nil
 		}
-		within = append(within, link{ctx, outer})
+		links = append(links, contextLink{ctx, outer})
 		if held := outer.find(key); held != nil && held.locker.core == l.core && held.heldAt(l.clock.Now()) {
-			return !slices.ContainsFunc(within, func(l link) bool { return mayOutlive(l.ctx, l.lease) })
+			return links
 		}
 		ctx = outer.Context
 	}

@@ -129,6 +129,7 @@ type AttemptError struct {
 
 	causes []error
 	slots  int // the size of the semaphore, or zero for a lock
+	nested bool // the local lease is that of the caller's own context
 }
 
 // Error returns the operation, the key and the cause on one line. For [ErrHeld],
@@ -266,7 +267,10 @@ func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, caus
 // holds something other than a lock, it appends each distinct report, because
 // waiting may not help in that case.
 func (e *AttemptError) describeHeld() string {
-	if e.Local {
+	switch {
+	case e.Local && e.nested:
+		return "held by this process (locks are not re-entrant)"
+	case e.Local:
 		return "held by this process"
 	}
 	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client")
