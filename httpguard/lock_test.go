@@ -114,6 +114,20 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 	})
 }
 
+// A limit that is shorter than a round trip would let every duplicate pass as in an outage.
+func TestQuorumIgnoresMaxWait(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newMemoryNodes()
+		locker := Quorum(lockerOn(t, nodes, nil).WithMaxWait(time.Millisecond))
+		for _, n := range nodes {
+			n.Set(func(b *nodetest.Behaviour) { b.Late = 5 * time.Millisecond })
+		}
+		if _, err := locker.TryAcquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // Once an outage is detected, requests fail fast until the quorum returns.
 func TestQuorumFailsFastDuringOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

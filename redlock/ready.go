@@ -33,6 +33,11 @@ func (l *Locker) Ready(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 			err.causes, err.Votes = []error{contextError(ctx), ErrNoQuorum}, votes
+			for i, v := range votes {
+				if v.Err == round.ErrNotAwaited {
+					votes[i] = Vote{Node: v.Node, Vote: quorum.Granted}
+				}
+			}
 		default:
 			l.sleep(ctx, pause) // the next iteration reports an interruption
 			continue

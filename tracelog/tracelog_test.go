@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 	"github.com/quorumlock/quorumlock/tracelog"
 )
 
@@ -33,6 +35,27 @@ func logger(out *strings.Builder, at slog.Level) *slog.Logger {
 		}
 		return a
 	}})})
+}
+
+func TestQuarantineIsWarningIfNoQuorumIsLeft(t *testing.T) {
+	for _, test := range []struct{ nodes, restarted, warnings int }{{1, 1, 1}, {3, 1, 0}, {3, 2, 1}} {
+		bubble.Test(t, func(t *testing.T) {
+			var out strings.Builder
+			nodes := redlocktest.NewNodes(test.nodes)
+			locker := nodes.Locker(t, redlock.Config{Trace: tracelog.Lock(logger(&out, slog.LevelInfo))})
+			for _, n := range nodes[:test.restarted] {
+				time.Sleep(time.Second)
+				n.Wipe()
+			}
+			time.Sleep(2 * time.Second)
+			locker.Close(t.Context())
+			log := out.String()
+			if strings.Count(log, "msg=quarantine") != test.restarted ||
+				strings.Count(log, "level=WARN msg=quarantine") != test.warnings || strings.Count(log, "quorum=false") != test.warnings {
+				t.Errorf("%+v:\n%s", test, log)
+			}
+		})
+	}
 }
 
 func TestEventLevelsAndAttributes(t *testing.T) {

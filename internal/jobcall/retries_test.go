@@ -32,3 +32,16 @@ func TestRetriesLastForHoldOrTenMinutes(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinAllOutlastsAnyPause(t *testing.T) {
+	var now time.Time
+	var r Retries
+	c := clock.NewSkewedOn(func() time.Time { return now }, 1)
+	r.JoinAll(c.Now())
+	first := r.Begin("job", c.Now())
+	r.Fail("job", first, time.Second, c.Now())
+	now = now.Add(time.Hour)
+	if r.Begin("job", c.Now()) != first {
+		t.Error("a call after a pause counts as a new tick")
+	}
+}

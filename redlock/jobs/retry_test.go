@@ -1,0 +1,117 @@
+package jobs_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+)
+
+type work = func(context.Context, *redlock.Lease) error
+
+// forBothJobs runs test with Once and with Ensure.
+func forBothJobs(t *testing.T, test func(t *testing.T, run func(*redlock.Locker, work) error)) {
+	for name, run := range map[string]func(context.Context, *redlock.Locker, string, time.Duration, work) error{"Once": jobs.Once, "Ensure": jobs.Ensure} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				test(t, func(l *redlock.Locker, fn work) error { return run(t.Context(), l, "job", hold, fn) })
+			})
+		})
+	}
+}
+
+func TestJobsWaitThroughOutageAndThenWorkWithoutLimit(t *testing.T) {
+	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
+		h := newCluster(1).host(t, redlock.Config{Strict: true}) // its first use is quarantined
+		wantResult(t, run(h.WithMaxWait(0), succeed), "outage")
+		err := run(h.WithMaxWait(quarantine), func(ctx context.Context, _ *redlock.Lease) error {
+			time.Sleep(2 * quarantine)
+			return ctx.Err()
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestJobsGiveUpAtLimit(t *testing.T) {
+	for want, fault := range map[string]func(*nodetest.Node){
+		"node0: timeout":     func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Late = time.Minute }) },
+		"node0: quarantined": func(n *nodetest.Node) { n.Restart(false) },
+	} {
+		forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
+			c := newCluster(1)
+			h, start := c.host(t, redlock.Config{}), time.Now()
+			fault(c[0])
+			err := run(h.WithMaxWait(time.Second), succeed)
+			wantResult(t, err, "outage")
+			if time.Since(start) != time.Second || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v after %v, want %q after 1s, and no context's error", err, time.Since(start), want)
+			}
+		})
+	}
+}
+
+func TestJobsRunAlthoughHungMinorityUsesUpLimit(t *testing.T) {
+	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
+		c := newCluster(3)
+		h := c.host(t, redlock.Config{})
+		defer c[0].Stop()()
+		if err := run(h.WithMaxWait(100*time.Millisecond), succeed); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The slow node has the only copy of the record.
+func TestLimitDoesNotCutReadingShort(t *testing.T) {
+	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
+		c := newCluster(3)
+		h := c.host(t, redlock.Config{})
+		wantResult(t, run(h.Locker, succeed), "ran")
+		synctest.Wait()
+		c[1].Flush()
+		c[2].Flush()
+		c[0].Set(func(b *nodetest.Behaviour) { b.Late = 200 * time.Millisecond })
+		wantResult(t, run(h.WithMaxWait(100*time.Millisecond), succeed), "skipped")
+	})
+}
+
+func TestOnlyEnsureWaitsForRunningJob(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newCluster(1)
+		if _, err := c.host(t, redlock.Config{}).TryAcquire(t.Context(), "job"); err != nil {
+			t.Fatal(err)
+		}
+		l, start := c.host(t, redlock.Config{}).WithMaxWait(time.Second), time.Now()
+		if wantOutcome(t, l, "skipped"); time.Since(start) > 0 {
+			t.Errorf("Once waited for %v", time.Since(start))
+		}
+		err := jobs.Ensure(t.Context(), l, "job", hold, succeed)
+		if redlock.Ran(err) || !errors.Is(err, redlock.ErrHeld) || errors.Is(err, jobs.ErrSkipped) || time.Since(start) != time.Second {
+			t.Errorf("Ensure: got %v after %v, want ErrHeld without ErrSkipped after 1s", err, time.Since(start))
+		}
+	})
+}
+
+func TestElectorCampaignsBeyondLimit(t *testing.T) {
+	for _, limit := range []time.Duration{0, time.Second} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newCluster(1)
+			first := startElector(t, c.host(t, redlock.Config{}).WithMaxWait(limit), nil)
+			second := startElector(t, c.host(t, redlock.Config{}).WithMaxWait(limit), nil)
+			time.Sleep(time.Minute)
+			wantLeader(t, first, true)
+			first.Stop()
+			time.Sleep(time.Second)
+			wantLeader(t, second, true)
+		})
+	}
+}
