@@ -34,6 +34,7 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	os.Unsetenv(cli.NodesEnv) // never use the developer's nodes
+	os.Unsetenv(cli.PrefixEnv)
 	logging.Disable()
 	os.Exit(m.Run())
 }

@@ -28,6 +28,7 @@ func execCommand(args []string, c cli.Console) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	s.prefix.Warn(c)
 	status, err := s.run(c.Stderr)
 	if errors.Is(err, redlock.ErrInvalid) {
 		return 0, errors.New(message(err))

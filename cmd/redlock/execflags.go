@@ -23,6 +23,7 @@ import (
 type execSettings struct {
 	nodes      cli.NodeSet
 	config     redlock.Config
+	prefix     cli.Prefix    // config.KeyPrefix and its origin
 	wait       time.Duration // if zero, try once
 	atLeast    time.Duration // if zero, there is no minimum hold
 	every      time.Duration // if zero, the command is always due
@@ -79,6 +80,7 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, errors.New("KEY is empty")
 	}
 
+	s.prefix = cli.ParsedPrefix(fs)
 	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
 	if err := cmp.Or(configflag.Check(*cfg), s.checkMode()); err != nil {
 		return s, err
@@ -101,7 +103,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, cmp.Or(s.nodes.CheckFailover(cfg.Strict, cfg.BestEffort), s.nodes.CheckPrefix(cfg.KeyPrefix))
+	return s, cmp.Or(s.nodes.CheckFailover(cfg.Strict, cfg.BestEffort), s.nodes.CheckPrefix(s.prefix))
 }
 
 // checkMode returns an error if the flags select several ways to use the key.

@@ -17,6 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	os.Unsetenv(cli.NodesEnv) // never use the developer's nodes
+	os.Unsetenv(cli.PrefixEnv)
 	os.Exit(m.Run())
 }
 

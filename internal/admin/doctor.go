@@ -52,6 +52,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
+	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
 	if err := configflag.Check(s.Config); err != nil {
 		return s, err
 	}
@@ -73,7 +74,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, errors.Join(s.nodes.CheckFailover(s.Strict, s.BestEffort), s.nodes.CheckPrefix(s.KeyPrefix))
+	return s, errors.Join(s.nodes.CheckFailover(s.Strict, s.BestEffort), s.nodes.CheckPrefix(s.prefix()))
 }
 
 // Run audits the nodes named in args, prints a report and returns the exit
@@ -83,6 +84,7 @@ func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	s.prefix().Warn(c)
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (diagnosis, error) {
 		d, err := doc.examine(ctx, s)
 		if err == nil {

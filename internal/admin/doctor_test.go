@@ -32,7 +32,7 @@ func sampleDiagnosis() diagnosis {
 	return diagnosis{
 		Checked:  time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 		Software: json.RawMessage(`{"redlock_bench": "v0.1.0", "quorumlock": "v0.1.0", "go_redis": "v9.23.0"}`),
-		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{redlock.Config{
+		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{Config: redlock.Config{
 			MaxTTL: 30 * time.Second, NodeTimeout: 20 * time.Millisecond, KeyPrefix: "lock:", Fenced: true, DurableNodes: true,
 		}}}.reported(),
 		Report: redlock.Report{
@@ -211,7 +211,7 @@ var localDoctor = Doctor{StartNodes: func(context.Context, cli.NodeSet) ([]strin
 }}
 
 func TestDoctorParsesFlags(t *testing.T) {
-	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, clientSettings: clientSettings{redlock.Config{MaxTTL: 30 * time.Second}}}
+	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, clientSettings: clientSettings{Config: redlock.Config{MaxTTL: 30 * time.Second}}}
 	for _, test := range []struct {
 		args string
 		want func(*doctorSettings)

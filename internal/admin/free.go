@@ -57,6 +57,7 @@ func Free(args []string, c cli.Console) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	s.prefix.Warn(c)
 	return s.runFree(os.Stdin, c), nil
 }
 
@@ -79,8 +80,8 @@ func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
 // locks command prints keys with their prefix, so the argument may already have it.
 func (s lockSettings) fullKeys() (keys []string) {
 	for _, key := range keyCandidates(s.key) {
-		keys = append(keys, s.prefix+key)
-		if s.prefix != "" && strings.HasPrefix(key, s.prefix) {
+		keys = append(keys, s.prefix.Text+key)
+		if s.prefix.Text != "" && strings.HasPrefix(key, s.prefix.Text) {
 			keys = append(keys, key)
 		}
 	}
@@ -181,6 +182,9 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return s.clearJob(ctx, l, stdin, text)
 	}
 	lock, err := l.chooseLease()
+	if errors.Is(err, errNoExactKey) && s.prefix.Text != "" { // a full name under another prefix is not enough
+		return fmt.Errorf("key not found under the %v: give its full name and -prefix '', or set %s to the clients' KeyPrefix", s.prefix, s.prefix.Setting())
+	}
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ func parseInit(args []string) (s initSettings, err error) {
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
+	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
 	s.Strict, s.scanTimeout = true, lockScanTimeout
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
 		return s, err
@@ -76,7 +77,7 @@ func parseInit(args []string) (s initSettings, err error) {
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, s.nodes.CheckPrefix(s.KeyPrefix)
+	return s, s.nodes.CheckPrefix(s.prefix())
 }
 
 // Init implements the init command, which writes the marker keys of Config.Strict and
@@ -86,6 +87,7 @@ func Init(args []string, c cli.Console) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	s.prefix().Warn(c)
 	return s.run(c), nil
 }
 
@@ -123,7 +125,7 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 	}
 	if err := writeMarkers(ctx, nodes, s.config()); err != nil {
 		if ctx.Err() == nil {
-			err = explainExclusions(before, fmt.Errorf("%w; it is safe to run init again", err))
+			err = s.explainExclusions(before, fmt.Errorf("%w; it is safe to run init again", err))
 		}
 		return r, err
 	}
@@ -142,15 +144,14 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 	return r, nil
 }
 
-// flagNames rewrites the library's advice for users of the init command.
-var flagNames = strings.NewReplacer(
-	" or FromShards", "", "Config.KeyPrefix", "-prefix",
-	"(-best-effort) instead", "(-best-effort) instead: the clients then need no init",
-)
-
 // explainExclusions returns the error to print if init fails with err. It prefers the
 // reasons in r, an earlier audit, which are more specific.
-func explainExclusions(r *redlock.Report, err error) error {
+func (s initSettings) explainExclusions(r *redlock.Report, err error) error {
+	// Rewrite the library's advice for users of the command.
+	flagNames := strings.NewReplacer(
+		" or FromShards", "", "Config.KeyPrefix", s.prefix().Setting(),
+		"(-best-effort) instead", "(-best-effort) instead: the clients then have no marker",
+	)
 	var reasons []string
 	for _, n := range r.Nodes {
 		// A node's first finding is the reason why it cannot vote.

@@ -40,7 +40,7 @@ func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, bef
 		return nil, ctx.Err()
 	}
 	if lock != nil {
-		return nil, explainExclusions(before, refuseSkips(skips, lock.describe(), before.Nodes[lock.node].Node))
+		return nil, s.explainExclusions(before, refuseSkips(skips, lock.describe(), before.Nodes[lock.node].Node))
 	}
 	if len(failures) > 0 {
 		warnings = append(warnings, "could not check that no lock is held, and relied on your assertion: "+strings.Join(failures, "; "))

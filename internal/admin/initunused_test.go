@@ -243,7 +243,7 @@ func TestInitUnusedNamesIneligibleNodeBeforeLocks(t *testing.T) {
 	servers[0].Do("config", "set", "maxmemory", "100mb")
 	servers[0].Do("config", "set", "maxmemory-policy", "volatile-lru")
 	servers[1].Do("set", "k", mine, "ex", 3600)
-	if text := d.initUnused(cli.ExitProblems, "can evict locks"); !strings.Contains(text, "clients then need no init") {
+	if text := d.initUnused(cli.ExitProblems, "can evict locks"); !strings.Contains(text, "clients then have no marker") {
 		t.Error(text)
 	}
 }

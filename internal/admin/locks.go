@@ -77,18 +77,15 @@ func Locks(args []string, c cli.Console) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	s.prefix.Warn(c)
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
-		keys := matchingLocks(s.prefix, s.match)
-		if keyname.HasHashTag(s.prefix) {
-			keys.route = s.prefix
-		}
-		l := find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(s.match, "*?["))
-		if l.empty() && s.match != "*" {
-			l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
-		}
+		l := s.findMatches(ctx)
 		fmt.Fprint(text, l.text())
 		if l.OtherKeys > 0 {
 			fmt.Fprintf(c.Stderr, "%s not shown (data, or locks in an unknown format); use -all\n", cli.Plural(l.OtherKeys, "other key"))
+		}
+		if s.prefix.FromEnv && len(l.Locks)+len(l.Jobs) == 0 && !l.lacksQuorum() {
+			fmt.Fprintf(c.Stderr, "only the %v is listed; for all keys, use -prefix ''\n", s.prefix)
 		}
 		return l, context.Cause(ctx)
 	}, func(l lockList, err error, interrupted bool) int {
@@ -102,6 +99,28 @@ func Locks(args []string, c cli.Console) (int, error) {
 		}
 		return cli.ExitOK
 	}), nil
+}
+
+// findMatches reads the keys that -match selects. If there are none, it suggests similar
+// keys.
+func (s lockSettings) findMatches(ctx context.Context) lockList {
+	prefix := s.prefix.Text
+	read := func(glob string) lockList {
+		keys := matchingLocks(prefix, glob)
+		if keyname.HasHashTag(prefix) {
+			keys.route = prefix
+		}
+		return find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(glob, "*?["))
+	}
+	l := read(s.match)
+	// Keys are printed with their prefix, so the pattern may already have it.
+	if glob, ok := strings.CutPrefix(s.match, escapeGlob(prefix)); ok && prefix != "" && l.empty() {
+		l = read(glob)
+	}
+	if l.empty() && s.match != "*" {
+		l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
+	}
+	return l
 }
 
 // find reads keys from all nodes concurrently and groups them by holder. Unless

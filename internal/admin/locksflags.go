@@ -12,7 +12,7 @@ import (
 // lockSettings holds the arguments of the locks and free commands.
 type lockSettings struct {
 	nodes  directNodes
-	prefix string
+	prefix cli.Prefix
 	all    bool   // locks only
 	match  string // locks only
 	json   string // locks only: a file name, "-" for stdout, "" for none
@@ -25,13 +25,14 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
-	fs.StringVar(&s.prefix, "prefix", "", "")
+	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.BoolVar(&s.all, "all", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
+	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, err
 }
@@ -41,7 +42,7 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
-	fs.StringVar(&s.prefix, "prefix", "", "")
+	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.BoolVar(&s.yes, "yes", false, "")
 	key, ok, err := cli.ParseFlagsAndKey(fs, args)
 	if err != nil {
@@ -50,15 +51,16 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	if s.key = key; !ok || key == "" {
 		return s, fmt.Errorf("want one key, as \"%s locks\" shows it", program)
 	}
+	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, err
 }
 
 // parseDirectNodes parses the flags that describe the nodes.
-func parseDirectNodes(lists []string, prefix string, tlsFlags *cli.TLSFlags) (directNodes, error) {
+func parseDirectNodes(lists []string, prefix cli.Prefix, tlsFlags *cli.TLSFlags) (directNodes, error) {
 	set, err := cli.ParseRemoteNodes(lists)
 	if err == nil {
 		err = cmp.Or(tlsFlags.Load(&set), set.CheckShardPrefix(prefix))
 	}
-	return newDirectNodes(set, prefix), err
+	return newDirectNodes(set, prefix.Text), err
 }

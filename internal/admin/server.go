@@ -16,7 +16,7 @@ import (
 // directNodes holds the nodes of a command that reads or deletes keys without a Locker.
 type directNodes struct {
 	all       []cli.Node
-	prefix    string // the flag -prefix
+	prefix    string // from -prefix or the environment
 	connector *cli.Connector
 }
 
@@ -29,7 +29,7 @@ func newDirectNodes(set cli.NodeSet, prefix string) directNodes {
 type server struct {
 	*redis.Client
 	shard  keyname.Shard
-	prefix string // the flag -prefix, which may be only the start of the clients' prefix
+	prefix string // as in directNodes; it may be only the start of the clients' prefix
 }
 
 // onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i,

@@ -13,7 +13,15 @@ const minTTL = 20 * time.Millisecond
 
 // clientSettings holds the flags that describe the clients' configuration. If TTL is
 // zero, leaseTTL supplies the default.
-type clientSettings struct{ redlock.Config }
+type clientSettings struct {
+	redlock.Config
+	prefixFromEnv bool
+}
+
+// prefix returns KeyPrefix and its origin.
+func (s clientSettings) prefix() cli.Prefix {
+	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
+}
 
 // leaseTTL returns the value for Config.TTL. With -strict or -best-effort, the default is
 // the library's, not MaxTTL: a failover is safe only with a margin between the two.
@@ -44,7 +52,9 @@ type reportSettings struct {
 	Fair          bool    `json:"fair,omitempty"` // doctor only
 
 	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
-	BestEffort        bool `json:"best_effort,omitempty"` // doctor only
+	BestEffort        bool `json:"best_effort,omitempty"`
+
+	prefixFromEnv bool
 }
 
 // reported returns the settings for a report on the given kind of nodes.
@@ -52,7 +62,7 @@ func (s clientSettings) reported(kind string) reportSettings {
 	return reportSettings{
 		Nodes: kind, MaxTTLMS: cli.Millis(s.MaxTTL), NodeTimeoutMS: cli.Millis(s.NodeTimeout),
 		Prefix: s.KeyPrefix, Fenced: s.Fenced, Durable: s.DurableNodes, Strict: s.Strict, Fair: s.Fair, AllowUnidentified: s.AllowUnidentified,
-		BestEffort: s.BestEffort,
+		BestEffort: s.BestEffort, prefixFromEnv: s.prefixFromEnv,
 	}
 }
 
@@ -79,6 +89,9 @@ func (s reportSettings) text() string {
 	}
 	if s.AllowUnidentified {
 		text += ", unidentified nodes allowed"
+	}
+	if s.prefixFromEnv { // the command line does not show it
+		text += ", " + cli.Prefix{Text: s.Prefix, FromEnv: true}.String()
 	}
 	return text
 }

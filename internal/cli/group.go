@@ -41,28 +41,9 @@ func (s NodeSet) CheckFailover(strict, bestEffort bool) error {
 		"or, if a rare second holder does no harm, pass -best-effort instead")
 }
 
-// CheckPrefix returns an error if s cannot be used with this value of the -prefix flag.
-func (s NodeSet) CheckPrefix(prefix string) error {
-	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
-	if i < 0 || keyname.HasHashTag(prefix) {
-		return s.CheckShardPrefix(prefix)
-	}
-	return fmt.Errorf("flag -prefix: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in -prefix '{locks}:'; "+
-		"if your clients use three shards, add shards=3 to the URL instead", i+1)
-}
-
 // HasShards reports whether a URL of s has the option shards=3.
 func (s NodeSet) HasShards() bool {
 	return slices.ContainsFunc(s.URLs, func(u string) bool { return mustParse(u).Sharded })
-}
-
-// CheckShardPrefix is like CheckPrefix, but does not require a hash tag.
-func (s NodeSet) CheckShardPrefix(prefix string) error {
-	if keyname.CanPrecedeTag(prefix) || !s.HasShards() {
-		return nil
-	}
-	return errors.New("flag -prefix: shards=3 adds its own hash tags: remove the braces or, if your clients lock in one slot, that option; " +
-		"the two kinds of client do not exclude each other")
 }
 
 // FindMasters returns the options for the servers that hold the keys of n. For a single

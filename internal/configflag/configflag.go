@@ -20,7 +20,7 @@ const longestTTL = 24 * time.Hour
 func DefineVoting(fs *flag.FlagSet, cfg *redlock.Config, minTTL time.Duration) {
 	cfg.MaxTTL = cli.DefaultMaxTTL
 	cli.DurationFlag(fs, &cfg.MaxTTL, "max-ttl", minTTL, longestTTL)
-	fs.StringVar(&cfg.KeyPrefix, "prefix", "", "")
+	cli.PrefixFlag(fs, &cfg.KeyPrefix)
 	fs.BoolVar(&cfg.Fenced, "fenced", false, "")
 	fs.BoolVar(&cfg.DurableNodes, "durable", false, "")
 	fs.BoolVar(&cfg.AllowUnidentified, "allow-unidentified", false, "")

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
+)
+
+// PrefixEnv is the environment variable that supplies the default of the -prefix flag.
+const PrefixEnv = "REDLOCK_PREFIX"
+
+// A Prefix is a key prefix and its origin.
+type Prefix struct {
+	Text    string
+	FromEnv bool // Text came from PrefixEnv, and is not empty
+}
+
+// PrefixFlag defines the -prefix flag, whose default is the value of [PrefixEnv].
+func PrefixFlag(fs *flag.FlagSet, p *string) {
+	fs.StringVar(p, "prefix", os.Getenv(PrefixEnv), "")
+}
+
+// ParsedPrefix returns the value of the flag that [PrefixFlag] defined in fs, which must
+// have been parsed.
+func ParsedPrefix(fs *flag.FlagSet) Prefix {
+	text, given := fs.Lookup("prefix").Value.String(), false
+	fs.Visit(func(f *flag.Flag) { given = given || f.Name == "prefix" })
+	return Prefix{Text: text, FromEnv: !given && text != ""}
+}
+
+// Setting returns the name of the flag or variable that changes p.
+func (p Prefix) Setting() string {
+	if p.FromEnv {
+		return PrefixEnv
+	}
+	return "-prefix"
+}
+
+// String describes p for a message, as in `prefix "lock:" from REDLOCK_PREFIX`.
+func (p Prefix) String() string { return fmt.Sprintf("prefix %+q from %s", p.Text, p.Setting()) }
+
+// source returns the origin of p, for the start of an error message.
+func (p Prefix) source() string {
+	if p.FromEnv {
+		return PrefixEnv
+	}
+	return "flag -prefix"
+}
+
+// Warn prints a warning to c.Stderr if p has characters that a user cannot see. Commands
+// still use such a prefix unchanged: other clients may have the same one, and trimming it
+// would give their locks a second holder.
+func (p Prefix) Warn(c Console) {
+	var fault string
+	switch {
+	case strings.HasSuffix(p.Text, "\r"):
+		fault = "ends with a carriage return, as from a file with CRLF line endings"
+	case strings.TrimSpace(p.Text) != p.Text:
+		fault = "starts or ends with white space"
+	case !utf8.ValidString(p.Text):
+		fault = "is not valid UTF-8"
+	case strings.ContainsFunc(p.Text, isInvisible):
+		fault = "contains a control or invisible character"
+	default:
+		return
+	}
+	// Not wrapped, because that could split the prefix.
+	fmt.Fprintf(c.Stderr, "%s: warning: %v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix\n",
+		c.Program, p, fault)
+}
+
+// isInvisible reports whether r has no glyph, or looks like an ASCII space but is not one.
+func isInvisible(r rune) bool {
+	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
+}
+
+// CheckPrefix returns an error if s cannot be used with p.
+func (s NodeSet) CheckPrefix(p Prefix) error {
+	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
+	if i < 0 || keyname.HasHashTag(p.Text) {
+		return s.CheckShardPrefix(p)
+	}
+	example := "-prefix '{locks}:'"
+	if p.FromEnv {
+		example = PrefixEnv + "='{locks}:'"
+	}
+	return fmt.Errorf("%s: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in %s; "+
+		"if your clients use three shards, add shards=3 to the URL instead", p.source(), i+1, example)
+}
+
+// CheckShardPrefix is like CheckPrefix, but does not require a hash tag.
+func (s NodeSet) CheckShardPrefix(p Prefix) error {
+	if keyname.CanPrecedeTag(p.Text) || !s.HasShards() {
+		return nil
+	}
+	return fmt.Errorf("%s: shards=3 adds its own hash tags: remove the braces or, if your clients lock in one slot, that option; "+
+		"the two kinds of client do not exclude each other", p.source())
+}
