@@ -103,6 +103,10 @@ func TestCommands(t *testing.T) {
 		{"walk", 2, "", "unknown command: want compare, "},
 		{"redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" for usage"},
+		{"version -strict", 0, "redlock-bench ", ""},
+		{"init -best-effort -nodes redis://ADDR", 0, "nothing was written", ""},
+		{"locks -strict -best-effort", 2, "", "cannot be combined"},
+		{"free k -strict -best-effort", 2, "", "cannot be combined"},
 		{"version now", 2, "", "unexpected argument"},
 		{"help walk", 2, "", "unknown help topic: want one command name, nodes or json"},
 		{"-c 0", 2, "", `invalid value "0" for flag -c: want a whole number from 1 to 4096`},
@@ -181,7 +185,7 @@ func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced strict best-effort fair durable seed json rtt rate",
 		help("compare"): "nodes cacert allow-unidentified durable modes with c leases d reps quick json html svg write",
 		help("doctor"):  "nodes cacert allow-unidentified best-effort durable fair fenced strict max-ttl ttl node-timeout prefix json",
-		help("init"):    "nodes unused cacert allow-unidentified max-ttl prefix fenced durable json",
+		help("init"):    "nodes unused cacert allow-unidentified max-ttl prefix strict best-effort fenced durable json",
 	} {
 		for name := range strings.FieldsSeq(flags) {
 			if !strings.Contains(usage, "\n  -"+name+" ") && !strings.Contains(usage, "\n  -"+name+"\n") {

@@ -8,7 +8,6 @@ package main
 import (
 	"cmp"
 	"embed"
-	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -70,7 +69,7 @@ func version() (string, any) {
 }
 
 func versionCommand(args []string, c cli.Console) (int, error) {
-	if _, err := cli.ParseFlags(flag.NewFlagSet("version", flag.ContinueOnError), args); err != nil {
+	if err := cli.ParseModeOnly(args); err != nil {
 		return 0, err
 	}
 	v, _ := version()

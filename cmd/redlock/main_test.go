@@ -1,8 +1,10 @@
 package main
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,6 +71,30 @@ func TestHelpNamesOnlyThisProgram(t *testing.T) {
 	for name := range program.Commands {
 		if text := help(name); text == "" || strings.Contains(text, "bench") || strings.Contains(text, "embedded") {
 			t.Errorf("help for %s:\n%s", name, text)
+		}
+	}
+}
+
+func TestEveryCommandAcceptsOneMode(t *testing.T) {
+	t.Setenv(cli.NodesEnv, "unix://"+filepath.Join(t.TempDir(), "missing"))
+	operands := map[string]string{"exec": "k -- ./missing", "free": "k", "help": "exec"}
+	for _, name := range append(slices.Collect(maps.Keys(program.Commands)), "help") {
+		with := func(flags string) []string { return strings.Fields(name + " " + flags + " " + operands[name]) }
+		for _, flags := range []string{"-strict", "-best-effort", "--strict=false --best-effort"} {
+			if _, stderr, status := inProcess.Run(with(flags)...); status == cli.ExitUsage {
+				t.Errorf("%s rejects %s: %s", name, flags, stderr)
+			}
+		}
+		inProcess.Check(t, cli.ExitUsage, "-best-effort and -strict cannot be combined", with("-strict -best-effort")...)
+	}
+}
+
+func TestHelpDescribesSharedFlags(t *testing.T) {
+	for _, topic := range []string{"help", "nodes", "exec", "doctor", "init", "locks", "free"} {
+		for _, want := range []string{cli.PrefixEnv, "-strict", "-best-effort"} {
+			if !strings.Contains(help(topic), want) {
+				t.Errorf("help for %s lacks %s", topic, want)
+			}
 		}
 	}
 }

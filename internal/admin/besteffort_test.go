@@ -2,12 +2,16 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -19,9 +23,13 @@ func (d deployment) checkLocksAndFree() {
 	ctx, l := d.Context(), d.dial(redlock.Config{BestEffort: true, Name: "worker"})
 	check := func(want string, args ...string) {
 		d.Helper()
-		prog.Check(d.T, cli.ExitOK, want, append(args, "-nodes", d.nodes, "-prefix", d.prefix)...)
+		prog.Check(d.T, cli.ExitOK, want, append(args, "-best-effort", "-nodes", d.nodes, "-prefix", d.prefix)...)
 	}
+	check("nothing was written", "init")
 	check("no locks", "locks")
+	for _, flag := range []string{"-strict", "-best-effort=false"} {
+		prog.Check(d.T, cli.ExitOK, "no locks", "locks", flag, "-nodes", d.nodes, "-prefix", d.prefix)
+	}
 	lease, err := l.Acquire(ctx, "k")
 	d.must(lease, err)
 	d.must(l.Inspect(ctx, "k")) // waits for every node
@@ -53,4 +61,34 @@ func TestLocksAndFreeServeBestEffortOnGroups(t *testing.T) {
 	for _, d := range startGroups(t, evicting...) {
 		d.checkLocksAndFree()
 	}
+}
+
+func TestInitWritesOnlyWithoutBestEffort(t *testing.T) {
+	t.Parallel()
+	clitest.RequireStrict(t)
+	clients, urls := clitest.StartRedis(t)
+	with := func(line string) []string { return append(strings.Fields(line), "-nodes", patientNodes(urls...)) }
+	prog.Check(t, cli.ExitOK, "nothing was written", with("init -best-effort")...)
+	prog.Check(t, cli.ExitOK, "nothing was written", with("init -best-effort -unused")...)
+	prog.Check(t, cli.ExitUsage, "-best-effort and -strict cannot be combined", with("init -best-effort -strict")...)
+	prog.Check(t, cli.ExitUsage, "-best-effort and -fenced cannot be combined", with("init -best-effort -fenced")...)
+	prog.Check(t, cli.ExitUsage, "-best-effort and -durable cannot be combined", with("init -best-effort -durable")...)
+
+	out, text, status := prog.Run(with("init -best-effort -json -")...)
+	var r initResult
+	if err := json.Unmarshal([]byte(out), &r); err != nil || status != cli.ExitOK || !r.Settings.BestEffort || r.Settings.Strict ||
+		strings.Contains(out, "quorum_may_vote") || !strings.Contains(text, "nothing was written") {
+		t.Errorf("status %d, %v:\n%s%s", status, err, text, out)
+	}
+	for i, c := range clients {
+		if keys, err := c.Keys(t.Context(), "*").Result(); len(keys) > 0 || err != nil {
+			t.Errorf("node %d has the keys %q, %v; want none", i+1, keys, err)
+		}
+		if info := c.Info(t.Context(), "persistence").Val(); !strings.Contains(info, "rdb_changes_since_last_save:0\r") {
+			t.Errorf("node %d was written to:\n%s", i+1, info)
+		}
+	}
+
+	prog.Check(t, cli.ExitOK, "written", with("init -strict")...)
+	clitest.CheckCopies(t, clients, keyname.Marker, 3)
 }

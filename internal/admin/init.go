@@ -70,7 +70,10 @@ func parseInit(args []string) (s initSettings, err error) {
 		return s, err
 	}
 	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
-	s.Strict, s.scanTimeout = true, lockScanTimeout
+	if err := configflag.Check(s.Config); err != nil {
+		return s, err
+	}
+	s.Strict, s.scanTimeout = !s.BestEffort, lockScanTimeout
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
 		return s, err
 	}
@@ -81,14 +84,36 @@ func parseInit(args []string) (s initSettings, err error) {
 }
 
 // Init implements the init command, which writes the marker keys of Config.Strict and
-// reports when each node votes.
+// reports when each node votes. With -best-effort, it does not contact the nodes.
 func Init(args []string, c cli.Console) (int, error) {
 	s, err := parseInit(args)
 	if err != nil {
 		return 0, err
 	}
 	s.prefix().Warn(c)
+	if s.BestEffort {
+		return s.runBestEffort(c), nil
+	}
 	return s.run(c), nil
+}
+
+// A bestEffortInit is the result of init -best-effort. It omits the fields of initResult
+// that only the nodes could supply.
+type bestEffortInit struct {
+	Checked  time.Time      `json:"checked"`
+	Settings reportSettings `json:"settings"`
+	Nodes    []initNode     `json:"nodes"` // always empty
+}
+
+// runBestEffort reports that there is nothing to write, and returns the exit status.
+func (s initSettings) runBestEffort(c cli.Console) int {
+	return cli.Run(s.json, c, func(_ context.Context, text io.Writer) (bestEffortInit, error) {
+		fmt.Fprintln(text, "nothing was written: clients with -best-effort have no marker and no quarantine")
+		fmt.Fprintf(text, "The nodes were not contacted; \"%s doctor -best-effort\" checks them.\n", c.Program)
+		return bestEffortInit{time.Now(), s.reported(s.nodes.Kind), []initNode{}}, nil
+	}, func(_ bestEffortInit, err error, interrupted bool) int {
+		return initResult{}.status(err, interrupted)
+	})
 }
 
 // run runs the init command and returns its exit status.

@@ -25,6 +25,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
+	mode := cli.ModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.BoolVar(&s.all, "all", false, "")
@@ -34,7 +35,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	}
 	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
-	return s, err
+	return s, cmp.Or(mode.Check(), err)
 }
 
 // parseFree parses the arguments of the free command.
@@ -42,6 +43,7 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
+	mode := cli.ModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.BoolVar(&s.yes, "yes", false, "")
 	key, ok, err := cli.ParseFlagsAndKey(fs, args)
@@ -53,7 +55,7 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	}
 	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
-	return s, err
+	return s, cmp.Or(mode.Check(), err)
 }
 
 // parseDirectNodes parses the flags that describe the nodes.

@@ -66,6 +66,10 @@ func (p Program) Run(args []string, c Console) int {
 }
 
 func (p Program) printHelp(args []string, c Console) (int, error) {
+	args, err := cutModeFlags(args)
+	if err != nil {
+		return 0, err
+	}
 	var topic string
 	if len(args) == 1 && !strings.HasPrefix(args[0], "-") {
 		topic = args[0]
