@@ -134,7 +134,7 @@ func clientURLs(t *testing.T, password string) (urls []*url.URL) {
 	if err := yaml.Unmarshal([]byte(findInManual(t, "(?s)```yaml\n(.*?)```")[1]), &client); err != nil {
 		t.Fatal(err)
 	}
-	for text := range strings.SplitSeq(resolveEnv(t, client.Env, password)["LOCKS_NODES"], ",") {
+	for text := range strings.SplitSeq(resolveEnv(t, client.Env, password)["REDLOCK_NODES"], ",") {
 		u, err := url.Parse(text)
 		if err != nil {
 			t.Fatal(err)
