@@ -19,50 +19,56 @@ import (
 // implement [node.Node].
 type Node = node.Node
 
-// A Conn is a connection to a [Node] that executes operations in order. Only
-// custom Node implementations need it. See [node.Conn].
+// A Conn is a connection to a node.
+//
+// Deprecated: Use [node.Conn].
 type Conn = node.Conn
 
-// A Peer identifies the server behind a [Conn]. A Locker uses it to detect
-// restarts, replicas and duplicate nodes. See [node.Peer].
+// A Peer identifies a server.
+//
+// Deprecated: Use [node.Peer].
 type Peer = node.Peer
 
-// An Op is an operation on one key, as sent to one node. See [node.Op].
+// An Op is an operation on one key.
+//
+// Deprecated: Use [node.Op].
 type Op = node.Op
 
-// An OpKind selects the action of an [Op], such as acquiring or releasing a key.
-// See [node.OpKind].
+// An OpKind selects an action.
+//
+// Deprecated: Use [node.OpKind].
 type OpKind = node.OpKind
 
-// Operation kinds. See [node.OpKind] for their full contracts.
+// Operation kinds.
+//
+// Deprecated: Use the constants of [node.OpKind].
 const (
-	// OpAcquire sets the key to the lock token if the key does not exist.
 	OpAcquire = node.OpAcquire
-	// OpStamp raises the key's fence counter to the lease's fencing token.
-	OpStamp = node.OpStamp
-	// OpExtend lengthens the key's TTL if the key holds the lock token.
-	OpExtend = node.OpExtend
-	// OpInspect reads the key's value and remaining TTL.
+	OpStamp   = node.OpStamp
+	OpExtend  = node.OpExtend
 	OpInspect = node.OpInspect
-	// OpRelease deletes the key if it holds the lock token.
 	OpRelease = node.OpRelease
-	// OpSwap replaces the key's lock token with a new one, for [Locker.TakeOver].
-	OpSwap = node.OpSwap
+	OpSwap    = node.OpSwap
 )
 
-// A Reply is one node's result for an [Op]. See [node.Reply].
+// A Reply is an operation's result.
+//
+// Deprecated: Use [node.Reply].
 type Reply = node.Reply
 
-// Facts holds the version, configuration, permissions and latency of a node, as
-// collected by [Locker.Audit]. See [node.Facts].
+// Facts describes an audited node.
+//
+// Deprecated: Use [node.Facts].
 type Facts = node.Facts
 
-// Persistence holds the settings and status of a node's snapshots and
-// append-only file. See [node.Persistence].
+// Persistence describes a node's storage.
+//
+// Deprecated: Use [node.Persistence].
 type Persistence = node.Persistence
 
-// ClockFacts holds the measured offset of a node's clock from another clock.
-// See [node.ClockFacts].
+// ClockFacts describes a node's clock.
+//
+// Deprecated: Use [node.ClockFacts].
 type ClockFacts = node.ClockFacts
 
 // A QuarantineError reports that a node temporarily does not count toward the

@@ -1,6 +1,6 @@
 package sim
 
-import "github.com/quorumlock/quorumlock/redlock"
+import backend "github.com/quorumlock/quorumlock/redlock/node"
 
 // serveBatch executes the operations in r and reports whether to send the
 // reply.
@@ -26,7 +26,7 @@ func (n *node) serveBatch(r *request) bool {
 	case d.chance(weather.Twice):
 		w.count("twice")
 		for i := range ops {
-			if ops[i].Kind < redlock.OpInspect || ops[i].Kind == redlock.OpSwap {
+			if ops[i].Kind < backend.OpInspect || ops[i].Kind == backend.OpSwap {
 				n.execute(c, &ops[i])
 			}
 		}
@@ -83,7 +83,7 @@ func (n *node) refusal() error {
 func refusesReads(err error) bool { return err == errLoading || err == errNoPerm }
 
 // execute runs one operation and passes it to the trace and the judge.
-func (n *node) execute(c *conn, op *redlock.Op) {
+func (n *node) execute(c *conn, op *backend.Op) {
 	w, refuse := n.world, n.refusal()
 	if w.plan.needsUndoLog() {
 		n.logUndo(op)
@@ -93,14 +93,14 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 		op.Reply = unread(op, refuse)
 	} else {
 		op.Reply = n.data.execute(op, n.time(), !n.inQuarantine(), refuse, n.publisher())
-		if n.world.plan.Terse && op.Kind == redlock.OpAcquire {
+		if n.world.plan.Terse && op.Kind == backend.OpAcquire {
 			op.Reply.Holder = ""
 		}
 	}
 	if setsToken(op) {
 		w.owners[op.Token] = c.link.client
 	}
-	if op.Kind != redlock.OpSwap { // the length of Result.Ops is part of the API
+	if op.Kind != backend.OpSwap { // the length of Result.Ops is part of the API
 		w.ops[op.Kind]++
 	}
 	w.trace.op(n, c.link.client, op)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // This file has the judge's checks for Config.BestEffort.
@@ -25,7 +25,7 @@ func (j *judge) observeExtends(r *request) {
 		j.world.violates("%s used the marker of %s with BestEffort", l.client.name, l.node.name)
 	}
 	for i := range r.ops {
-		if op := &r.ops[i]; op.Kind == redlock.OpExtend {
+		if op := &r.ops[i]; op.Kind == backend.OpExtend {
 			j.extends[grant{l.node, op.Token}] = extendReply{request: r}
 		}
 	}
@@ -35,7 +35,7 @@ func (j *judge) observeExtends(r *request) {
 func (j *judge) observeExtendReplies(r *request) {
 	for i := range r.ops {
 		op := &r.ops[i]
-		if key := (grant{r.conn.link.node, op.Token}); op.Kind == redlock.OpExtend && j.extends[key].request == r {
+		if key := (grant{r.conn.link.node, op.Token}); op.Kind == backend.OpExtend && j.extends[key].request == r {
 			j.extends[key] = extendReply{r, j.world.now, op.Reply.Vote == quorum.Denied}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A conn is a simulated connection, including both endpoints and the requests
@@ -29,7 +29,7 @@ type conn struct {
 
 	// Node state.
 	server *node // link.node, or its former master after a promotion
-	peer   redlock.Peer
+	peer   backend.Peer
 	run    int
 	open   bool
 	unread []*request
@@ -41,8 +41,8 @@ type conn struct {
 type request struct {
 	conn *conn
 	kind asks
-	ops  []redlock.Op
-	into []*redlock.Op // the caller's operations, which receive the replies
+	ops  []backend.Op
+	into []*backend.Op // the caller's operations, which receive the replies
 	id   int64         // for asksKill
 	err  error
 	last bool // the connection closes after the reply
@@ -71,15 +71,15 @@ const (
 	asksEnd  // the client has closed the connection
 )
 
-// Peer implements redlock.Conn.
-func (c *conn) Peer() redlock.Peer {
+// Peer implements backend.Conn.
+func (c *conn) Peer() backend.Peer {
 	if c.link.node.unidentified() {
-		return redlock.Peer{RoundTrip: c.peer.RoundTrip}
+		return backend.Peer{RoundTrip: c.peer.RoundTrip}
 	}
 	return c.peer
 }
 
-// Gather implements redlock.Conn. It returns once all other goroutines are
+// Gather implements backend.Conn. It returns once all other goroutines are
 // blocked.
 func (c *conn) Gather() {
 	w := c.link.client.world
@@ -89,14 +89,14 @@ func (c *conn) Gather() {
 	<-c.gathered
 }
 
-// Send implements redlock.Conn.
-func (c *conn) Send(_ context.Context, flight []*redlock.Op) error {
+// Send implements backend.Conn.
+func (c *conn) Send(_ context.Context, flight []*backend.Op) error {
 	return c.call(c.newBatch(flight))
 }
 
 // newBatch returns a request for the operations in flight.
-func (c *conn) newBatch(flight []*redlock.Op) *request {
-	r := &request{conn: c, kind: asksFlight, into: flight, ops: make([]redlock.Op, 0, len(flight))}
+func (c *conn) newBatch(flight []*backend.Op) *request {
+	r := &request{conn: c, kind: asksFlight, into: flight, ops: make([]backend.Op, 0, len(flight))}
 	for _, op := range flight {
 		r.ops = append(r.ops, *op)
 		if op.Waiter != nil {
@@ -120,7 +120,7 @@ func (c *conn) Idle(ctx context.Context) error {
 	}
 }
 
-// Kill implements redlock.Conn.
+// Kill implements backend.Conn.
 func (c *conn) Kill(_ context.Context, id int64) error {
 	r := &request{conn: c, kind: asksKill, id: id}
 	if err := c.call(r); err != nil {
@@ -129,12 +129,12 @@ func (c *conn) Kill(_ context.Context, id int64) error {
 	return r.err
 }
 
-// Facts implements redlock.Conn. Simulated clients never call it.
-func (c *conn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
+// Facts implements backend.Conn. Simulated clients never call it.
+func (c *conn) Facts(context.Context, string, clock.Clock) (*backend.Facts, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// Close implements redlock.Conn.
+// Close implements backend.Conn.
 func (c *conn) Close() error {
 	w := c.link.client.world
 	w.mu.Lock()

@@ -12,13 +12,14 @@ import (
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // sends records the calls of Send on a world's only connection.
 type sends struct {
 	world *world
 	conn  *conn
-	ops   []*redlock.Op   // one per call; nil for an empty batch
+	ops   []*backend.Op   // one per call; nil for an empty batch
 	ended []int           // call indexes, in order of return
 	errs  []error         // results, parallel to ended
 	at    []time.Duration // return times, parallel to ended
@@ -58,11 +59,11 @@ func connected(t *testing.T, script string, limit time.Duration, do func(s *send
 // and increments a fence counter that all calls share.
 func (s *sends) send(empty bool) {
 	i := len(s.ops)
-	var flight []*redlock.Op
-	var op *redlock.Op
+	var flight []*backend.Op
+	var op *backend.Op
 	if !empty {
 		name := fmt.Sprint("k", i)
-		op = &redlock.Op{Kind: redlock.OpAcquire, Key: name, Token: redlock.Token(name), TTL: time.Hour, Counter: "c", CounterTTL: time.Hour}
+		op = &backend.Op{Kind: backend.OpAcquire, Key: name, Token: redlock.Token(name), TTL: time.Hour, Counter: "c", CounterTTL: time.Hour}
 		flight = append(flight, op)
 	}
 	s.ops = append(s.ops, op)
@@ -143,7 +144,7 @@ func TestConnKeepsOrderOfConcurrentCalls(t *testing.T) {
 					if got := strings.Join(fences, ", "); got != "granted 1, granted 2, granted 3" {
 						t.Errorf("seed %d: got replies %s, want grants 1, 2, 3", seed, got)
 					}
-					if n := s.world.ops[redlock.OpAcquire]; n != 3 {
+					if n := s.world.ops[backend.OpAcquire]; n != 3 {
 						t.Errorf("seed %d: node executed %d acquires, want 3", seed, n)
 					}
 				})
@@ -228,7 +229,7 @@ func TestConnFailureFailsAllCalls(t *testing.T) {
 					t.Errorf("the votes are %s, want %s", got, test.votes)
 				}
 				w.pass(2 * time.Second) // let delayed requests arrive
-				if n := w.ops[redlock.OpAcquire]; n != test.carried {
+				if n := w.ops[backend.OpAcquire]; n != test.carried {
 					t.Errorf("node executed %d acquires, want %d", n, test.carried)
 				}
 			})

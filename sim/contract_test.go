@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Node operations are implemented in Lua for Redis, and in Go for in-memory and
@@ -29,7 +30,7 @@ func TestNodesKeepTheContract(t *testing.T) {
 type subject interface {
 	// prepare replaces the node's data with keys and their fence counters.
 	prepare(t *testing.T, keys []prepared)
-	send(t *testing.T, flight []*redlock.Op)
+	send(t *testing.T, flight []*backend.Op)
 	// state describes a key's value, TTL and fence counter.
 	state(t *testing.T, name string) string
 	wall() time.Time
@@ -62,20 +63,20 @@ var before = []prepared{
 const far = fence.Token(1 << 52) // larger than any clock-based token
 
 func keepsContract(t *testing.T, s subject) {
-	acquire := func(key string, f fence.Token) redlock.Op {
-		return redlock.Op{Kind: redlock.OpAcquire, Key: key, Token: "t", TTL: 5 * unit, Fence: f}
+	acquire := func(key string, f fence.Token) backend.Op {
+		return backend.Op{Kind: backend.OpAcquire, Key: key, Token: "t", TTL: 5 * unit, Fence: f}
 	}
-	of := func(kind redlock.OpKind, key string) redlock.Op {
-		return redlock.Op{Kind: kind, Key: key, Token: "t", TTL: 5 * unit}
+	of := func(kind backend.OpKind, key string) backend.Op {
+		return backend.Op{Kind: kind, Key: key, Token: "t", TTL: 5 * unit}
 	}
-	stamp := func(key string, f fence.Token) redlock.Op {
-		return redlock.Op{Kind: redlock.OpStamp, Key: key, Token: "t", Fence: f}
+	stamp := func(key string, f fence.Token) backend.Op {
+		return backend.Op{Kind: backend.OpStamp, Key: key, Token: "t", Fence: f}
 	}
-	swap := func(key string) redlock.Op {
-		return redlock.Op{Kind: redlock.OpSwap, Key: key, Previous: "t", Token: "u", TTL: 5 * unit}
+	swap := func(key string) backend.Op {
+		return backend.Op{Kind: backend.OpSwap, Key: key, Previous: "t", Token: "u", TTL: 5 * unit}
 	}
 	for _, test := range []struct {
-		op     redlock.Op
+		op     backend.Op
 		fenced bool
 		want   string // reply
 		after  string // resulting state, or empty if unchanged
@@ -86,19 +87,19 @@ func keepsContract(t *testing.T, s subject) {
 		{acquire("foreign", 0), false, "denied other", "", ""},
 		{acquire("list", 0), false, "denied error", "", ""},
 		{acquire("eternal", 0), false, "granted", "", ""},
-		{of(redlock.OpExtend, "mine"), false, "granted", "t 5 count 50", ""},
-		{of(redlock.OpExtend, "long"), false, "granted", "t 6 count 50", ""},
-		{of(redlock.OpExtend, "foreign"), false, "denied other", "", ""},
-		{of(redlock.OpExtend, "new"), false, "denied", "", ""},
-		{of(redlock.OpExtend, "list"), false, "denied", "", ""},
-		{of(redlock.OpExtend, "eternal"), false, "granted", "t 5 count 50", ""},
-		{of(redlock.OpRelease, "mine"), false, "granted", "- count 50", "denied"},
-		{of(redlock.OpRelease, "foreign"), false, "denied other", "", ""},
-		{of(redlock.OpRelease, "list"), false, "denied", "", ""},
-		{of(redlock.OpRelease, "new"), false, "denied", "", ""},
-		{of(redlock.OpInspect, "mine"), false, "granted t 1", "", ""},
-		{of(redlock.OpInspect, "foreign"), false, "granted other 1", "", ""},
-		{of(redlock.OpInspect, "new"), false, "denied", "", ""},
+		{of(backend.OpExtend, "mine"), false, "granted", "t 5 count 50", ""},
+		{of(backend.OpExtend, "long"), false, "granted", "t 6 count 50", ""},
+		{of(backend.OpExtend, "foreign"), false, "denied other", "", ""},
+		{of(backend.OpExtend, "new"), false, "denied", "", ""},
+		{of(backend.OpExtend, "list"), false, "denied", "", ""},
+		{of(backend.OpExtend, "eternal"), false, "granted", "t 5 count 50", ""},
+		{of(backend.OpRelease, "mine"), false, "granted", "- count 50", "denied"},
+		{of(backend.OpRelease, "foreign"), false, "denied other", "", ""},
+		{of(backend.OpRelease, "list"), false, "denied", "", ""},
+		{of(backend.OpRelease, "new"), false, "denied", "", ""},
+		{of(backend.OpInspect, "mine"), false, "granted t 1", "", ""},
+		{of(backend.OpInspect, "foreign"), false, "granted other 1", "", ""},
+		{of(backend.OpInspect, "new"), false, "denied", "", ""},
 		{swap("mine"), false, "granted", "u 5 count 50", ""},
 		{swap("long"), false, "granted", "u 6 count 50", ""},
 		{swap("eternal"), false, "granted", "u 5 count 50", ""},
@@ -129,11 +130,11 @@ func keepsContract(t *testing.T, s subject) {
 		{stamp("list", 60), true, "denied", "", ""},
 		{stamp("bare", 60), true, "unknown error", "", ""},
 		{stamp("mineBroken", 60), true, "unknown error", "", ""},
-		{of(redlock.OpExtend, "mine"), true, "granted", "t 5 count 50 kept", ""},
-		{of(redlock.OpExtend, "long"), true, "granted", "t 6 count 50 kept", ""},
-		{of(redlock.OpExtend, "bare"), true, "granted", "t 5", ""},
-		{of(redlock.OpExtend, "foreign"), true, "denied other", "", ""},
-		{of(redlock.OpRelease, "mine"), true, "granted", "- count 50", "denied"},
+		{of(backend.OpExtend, "mine"), true, "granted", "t 5 count 50 kept", ""},
+		{of(backend.OpExtend, "long"), true, "granted", "t 6 count 50 kept", ""},
+		{of(backend.OpExtend, "bare"), true, "granted", "t 5", ""},
+		{of(backend.OpExtend, "foreign"), true, "denied other", "", ""},
+		{of(backend.OpRelease, "mine"), true, "granted", "- count 50", "denied"},
 	} {
 		name := fmt.Sprint(test.op.Kind, " ", test.op.Key, " ", test.op.Fence)
 		if test.fenced {
@@ -146,7 +147,7 @@ func keepsContract(t *testing.T, s subject) {
 			want := test.want
 			for range 2 {
 				op := test.op
-				s.send(t, []*redlock.Op{&op})
+				s.send(t, []*backend.Op{&op})
 				if got := answer(s, op); got != want {
 					t.Errorf("got reply %q, want %q", got, want)
 				}
@@ -171,12 +172,12 @@ func keepsContract(t *testing.T, s subject) {
 		s.prepare(t, before)
 		// As in the library, the batch is ordered by kind, and a release is the
 		// last operation on its key.
-		flight := []redlock.Op{
+		flight := []backend.Op{
 			acquire("new", 70), acquire("free", 70), acquire("foreign", 70),
-			stamp("new", 80), stamp("mine", 80), of(redlock.OpExtend, "mine"), of(redlock.OpExtend, "free"),
-			of(redlock.OpRelease, "free"), of(redlock.OpRelease, "foreign"), of(redlock.OpRelease, "bare"),
+			stamp("new", 80), stamp("mine", 80), of(backend.OpExtend, "mine"), of(backend.OpExtend, "free"),
+			of(backend.OpRelease, "free"), of(backend.OpRelease, "foreign"), of(backend.OpRelease, "bare"),
 		}
-		var ops []*redlock.Op
+		var ops []*backend.Op
 		for i := range flight {
 			flight[i].Counter, flight[i].CounterTTL = flight[i].Key+":c", 9*unit
 			ops = append(ops, &flight[i])
@@ -201,7 +202,7 @@ func keepsContract(t *testing.T, s subject) {
 }
 
 // answer formats op's reply.
-func answer(s subject, op redlock.Op) string {
+func answer(s subject, op backend.Op) string {
 	words := []string{op.Reply.Vote.String()}
 	if op.Reply.Holder != "" {
 		words = append(words, string(op.Reply.Holder))
@@ -270,7 +271,7 @@ func (m *inMemory) prepare(_ *testing.T, keys []prepared) {
 	}
 }
 
-func (m *inMemory) send(t *testing.T, flight []*redlock.Op) {
+func (m *inMemory) send(t *testing.T, flight []*backend.Op) {
 	conn, err := m.node.Connect(context.Background(), hang)
 	if err != nil {
 		t.Fatal(err)
@@ -291,7 +292,7 @@ func (m *inMemory) state(_ *testing.T, name string) string {
 
 // real is a subject backed by a Redis server through redlock.Redis.
 type real struct {
-	conn  redlock.Conn
+	conn  backend.Conn
 	admin *redis.Client
 }
 
@@ -347,7 +348,7 @@ func (r *real) prepare(t *testing.T, keys []prepared) {
 	}
 }
 
-func (r *real) send(t *testing.T, flight []*redlock.Op) {
+func (r *real) send(t *testing.T, flight []*backend.Op) {
 	if err := r.conn.Send(context.Background(), flight); err != nil {
 		t.Fatal(err)
 	}

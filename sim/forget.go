@@ -70,8 +70,8 @@ func (n *node) addPhantom(e entry) {
 }
 
 // logUndo saves the current state of the keys that op may modify.
-func (n *node) logUndo(op *redlock.Op) {
-	if op.Kind == redlock.OpInspect {
+func (n *node) logUndo(op *backend.Op) {
+	if op.Kind == backend.OpInspect {
 		return
 	}
 	names := []string{op.Key, op.Counter} // without fencing, Counter is "", which is never a key

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // dialTimeout limits a connection attempt.
@@ -26,10 +26,10 @@ var (
 
 // unread returns the reply for a command that the node rejects without
 // executing it.
-func unread(op *redlock.Op, why error) redlock.Reply {
-	return redlock.Reply{
+func unread(op *backend.Op, why error) backend.Reply {
+	return backend.Reply{
 		Vote: quorum.Unknown, Err: why,
-		Nothing: op.Kind == redlock.OpAcquire && (op.Counter == "" || why != errNoPerm),
+		Nothing: op.Kind == backend.OpAcquire && (op.Counter == "" || why != errNoPerm),
 	}
 }
 
@@ -102,7 +102,7 @@ func (l *link) extra(purpose uint64) time.Duration {
 }
 
 // Connect implements redlock.Node.
-func (l *link) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, error) {
+func (l *link) Connect(ctx context.Context, limit time.Duration) (backend.Conn, error) {
 	c := &conn{link: l, server: l.node, limit: limit, gathered: make(chan struct{}, 1), over: make(chan struct{})}
 	c.next = event{whose: l.client, rank: l.rank(rankReply), do: c.finish}
 	c.hello.conn, c.hello.kind = c, asksHello

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -32,7 +31,7 @@ func (c *conn) SwapMarker(_ context.Context, key, old string, next backend.Marke
 }
 
 // SendAndProbe implements node.MarkerConn.
-func (c *conn) SendAndProbe(_ context.Context, flight []*redlock.Op, key string) (int64, error) {
+func (c *conn) SendAndProbe(_ context.Context, flight []*backend.Op, key string) (int64, error) {
 	r := c.newBatch(flight)
 	r.marker.key = key
 	found, err := c.callForMarker(r)

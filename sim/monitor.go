@@ -3,6 +3,7 @@ package sim
 import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A release identifies a client's release of one token on one node.
@@ -15,11 +16,11 @@ type release struct {
 // checkOp checks an operation that n has executed. A valid lease must be
 // deleted only by its own Release (I5). An acquire delayed on an old connection
 // must not execute after its release on a newer connection (I6).
-func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
+func (j *judge) checkOp(n *node, on *conn, op *backend.Op) {
 	w, c := j.world, on.link.client
 	switch {
 	case c.gone:
-	case op.Kind == redlock.OpAcquire && op.Reply.Vote == quorum.Denied:
+	case op.Kind == backend.OpAcquire && op.Reply.Vote == quorum.Denied:
 		c.denied = true
 	case setsToken(op) && op.Reply.Vote == quorum.Granted:
 		// A client that cannot kill the old connection repeats the release
@@ -28,14 +29,14 @@ func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
 		if later != nil && later.run == on.run && later.peer.ID > on.peer.ID && w.counts["nokill"] == 0 && !n.unidentified() {
 			w.violates("%s set %s with token %s after %s had released it on a newer connection", n.name, op.Key, op.Token.Digest(), c.name)
 		}
-	case op.Kind == redlock.OpRelease:
+	case op.Kind == backend.OpRelease:
 		j.releases[release{n, c, op.Token}] = on
 	}
 	h := j.byToken[op.Token]
-	if h != nil && h.handedOver && op.Kind == redlock.OpAcquire {
+	if h != nil && h.handedOver && op.Kind == backend.OpAcquire {
 		h.setLate = true
 	}
-	if h == nil || op.Kind != redlock.OpRelease || op.Reply.Vote != quorum.Granted {
+	if h == nil || op.Kind != backend.OpRelease || op.Reply.Vote != quorum.Granted {
 		return
 	}
 	switch {

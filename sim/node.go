@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // data is a node's keyspace.
@@ -40,9 +41,9 @@ func (d data) find(name string, token redlock.Token, now time.Time) (entry, bool
 
 // execute executes op at time now on the node's clock. If refuse is non-nil,
 // writes fail with that error.
-func (d data) execute(op *redlock.Op, now time.Time, counts bool, refuse error, publish nodetest.Publisher) redlock.Reply {
-	sets := op.Kind == redlock.OpExtend || op.Kind == redlock.OpSwap
-	if op.Kind == redlock.OpAcquire {
+func (d data) execute(op *backend.Op, now time.Time, counts bool, refuse error, publish nodetest.Publisher) backend.Reply {
+	sets := op.Kind == backend.OpExtend || op.Kind == backend.OpSwap
+	if op.Kind == backend.OpAcquire {
 		_, had := d.find(op.Key, op.Token, now)
 		sets = !had
 	}
@@ -61,18 +62,18 @@ func (d data) execute(op *redlock.Op, now time.Time, counts bool, refuse error, 
 }
 
 // setsToken reports whether op may put its token on a node.
-func setsToken(op *redlock.Op) bool { return op.Kind == redlock.OpAcquire || op.Kind == redlock.OpSwap }
+func setsToken(op *backend.Op) bool { return op.Kind == backend.OpAcquire || op.Kind == backend.OpSwap }
 
 // arranged sorts each run of same-kind operations in a batch by key, in place.
 // These operations are independent, and the Go scheduler may have decided their
 // order. The order of the kinds is significant and is preserved.
-func arranged(flight []redlock.Op) []redlock.Op {
+func arranged(flight []backend.Op) []backend.Op {
 	for i := 0; i < len(flight); {
 		n := i + 1
 		for n < len(flight) && flight[n].Kind == flight[i].Kind {
 			n++
 		}
-		slices.SortStableFunc(flight[i:n], func(a, b redlock.Op) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortStableFunc(flight[i:n], func(a, b backend.Op) int { return strings.Compare(a.Key, b.Key) })
 		i = n
 	}
 	return flight

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // checkOutcomes runs after the random faults have ended. It creates situations
@@ -25,7 +26,7 @@ func (w *world) checkOutcomes(d *dice) {
 		// With a stale token on one node, the key can still be acquired, but a
 		// different caller may win it.
 		n := pick(d, w.nodes...)
-		stale := &redlock.Op{Kind: redlock.OpAcquire, Key: prefix + pick(d, keys...), Token: "stale", TTL: time.Second}
+		stale := &backend.Op{Kind: backend.OpAcquire, Key: prefix + pick(d, keys...), Token: "stale", TTL: time.Second}
 		n.data.execute(stale, n.time(), true, nil, nil)
 	}
 	w.withFailedNodes(d, failed, func() {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A forward step of a node's clock expires locks early, so the judge treats it
@@ -182,8 +183,8 @@ type grant struct {
 }
 
 // givesLease reports whether a grant of op helps to give or prolong a lease.
-func givesLease(op *redlock.Op) bool {
-	return op.Kind != redlock.OpInspect && op.Kind != redlock.OpRelease
+func givesLease(op *backend.Op) bool {
+	return op.Kind != backend.OpInspect && op.Kind != backend.OpRelease
 }
 
 // countExcused returns the number of nodes that count toward h's quorum only

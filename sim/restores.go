@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // DrawRestores returns a plan of one of the other workloads, with Restores set.
@@ -141,7 +142,7 @@ func (w *world) checkFreedLeaseEnds(d *dice, c *worker, cl claim, nodes []*node)
 		return
 	}
 	for _, n := range nodes[missed:] {
-		free := &redlock.Op{Kind: redlock.OpRelease, Key: prefix + cl.key, Token: lease.Token(), Fair: cl.shared, Shared: cl.shared}
+		free := &backend.Op{Kind: backend.OpRelease, Key: prefix + cl.key, Token: lease.Token(), Fair: cl.shared, Shared: cl.shared}
 		n.data.execute(free, n.time(), true, nil, nil)
 	}
 	for range 2 * len(nodes) {

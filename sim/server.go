@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A node is a simulated Redis machine with a wall clock, data, a server process
@@ -126,7 +127,7 @@ func (n *node) handle(r *request) {
 		if n.unidentified() {
 			w.count("unidentified")
 		}
-		c.peer = redlock.Peer{
+		c.peer = backend.Peer{
 			ID: n.lastID, RunID: n.runID(), Uptime: n.uptime(),
 			Time: n.time(), ReplicationID: n.replicationID, Failover: w.plan.Sentinel,
 		}

@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // This file has the judge's checks for readers and semaphores.
@@ -28,7 +28,7 @@ func (j *judge) checkSemaphore(h *hold) {
 
 // checkReader checks, before a node executes op, that the shared lease to which op
 // belongs is still on a quorum (I2). Afterward, op may have hidden a gap.
-func (j *judge) checkReader(op *redlock.Op) {
+func (j *judge) checkReader(op *backend.Op) {
 	if h := j.byToken[op.Token]; h != nil && h.shared && op.Restore {
 		j.checkStillHeld(h)
 	}
@@ -57,12 +57,12 @@ func (j *judge) countGrant(r *record, h *hold) {
 }
 
 // countOp is like countGrant for an operation that n has executed.
-func (j *judge) countOp(n *node, op *redlock.Op) {
+func (j *judge) countOp(n *node, op *backend.Op) {
 	w, granted := j.world, op.Reply.Vote == quorum.Granted
 	switch {
-	case op.Kind == redlock.OpRelease && op.Waiter != nil:
+	case op.Kind == backend.OpRelease && op.Waiter != nil:
 		w.count("waiter leaves")
-	case op.Kind != redlock.OpAcquire:
+	case op.Kind != backend.OpAcquire:
 	case op.Shared && op.Restore && granted:
 		w.count("reader restored")
 	case op.Shared && granted && n.inQuarantine():

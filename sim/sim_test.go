@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 var (
@@ -175,7 +175,7 @@ func report(t *testing.T, p Plan, r Result) {
 type summary struct {
 	schedules, grants, events, beside int
 
-	ops    [redlock.OpRelease + 1]int
+	ops    [backend.OpRelease + 1]int
 	time   time.Duration
 	faults map[string]int
 	traces map[uint64]struct{}
@@ -217,7 +217,7 @@ func (s *summary) String() string {
 	}
 	var ops []string
 	for kind, n := range s.ops {
-		ops = append(ops, fmt.Sprint(redlock.OpKind(kind), " ", n))
+		ops = append(ops, fmt.Sprint(backend.OpKind(kind), " ", n))
 	}
 	return fmt.Sprintf("%d schedules, %.1f simulated hours, %d events, %d grants, %d concurrent batches, operations: %s, %d distinct traces, %.0f schedules per minute; faults: %s",
 		s.schedules, s.time.Hours(), s.events, s.grants, s.beside, strings.Join(ops, ", "), len(s.traces),

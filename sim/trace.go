@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A trace is an order-sensitive hash of a run. Lock tokens are random, so it
@@ -50,7 +51,7 @@ func (t *trace) flush() {
 }
 
 // op records an operation that n executed.
-func (t *trace) op(n *node, c *client, op *redlock.Op) {
+func (t *trace) op(n *node, c *client, op *backend.Op) {
 	w := n.world
 	var rise fence.Token
 	if op.Reply.Fence != 0 {

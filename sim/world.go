@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Labels of the independent random streams; see dice.on.
@@ -92,7 +93,7 @@ type world struct {
 	events int
 	beside int  // see Result.Beside
 	hung   bool // the run deadlocked or exceeded mostEvents
-	ops    [redlock.OpRelease + 1]int
+	ops    [backend.OpRelease + 1]int
 	says   []string
 	story  []string
 	kept   []Kept
@@ -108,7 +109,7 @@ type Result struct {
 	Violations []string                   // invariant violations; empty if the run passed
 	Trace      uint64                     // order-sensitive hash of all node and worker activity
 	Grants     int                        // number of leases granted
-	Ops        [redlock.OpRelease + 1]int // number of operations executed by nodes, by kind
+	Ops        [backend.OpRelease + 1]int // number of operations executed by nodes, by kind
 	Events     int                        // number of simulation events
 	Beside     int                        // number of batches sent while another was in flight on the same connection
 	Time       time.Duration              // simulated duration of the run

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
@@ -20,28 +21,28 @@ import (
 type grantingNode string
 
 func (w grantingNode) String() string { return string(w) }
-func (w grantingNode) Connect(context.Context, time.Duration) (redlock.Conn, error) {
+func (w grantingNode) Connect(context.Context, time.Duration) (node.Conn, error) {
 	return grantingConn(w), nil
 }
 
 type grantingConn string
 
-func (w grantingConn) Peer() redlock.Peer {
-	return redlock.Peer{ID: 1, RunID: string(w), Uptime: time.Hour}
+func (w grantingConn) Peer() node.Peer {
+	return node.Peer{ID: 1, RunID: string(w), Uptime: time.Hour}
 }
 func (w grantingConn) Gather()                           { runtime.Gosched() }
 func (w grantingConn) Kill(context.Context, int64) error { return nil }
 func (w grantingConn) Close() error                      { return nil }
 
-func (w grantingConn) Send(_ context.Context, flight []*redlock.Op) error {
+func (w grantingConn) Send(_ context.Context, flight []*node.Op) error {
 	for _, op := range flight {
-		op.Reply = redlock.Reply{Vote: quorum.Granted, Fence: op.Fence}
+		op.Reply = node.Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil
 }
 
-func (w grantingConn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
-	return &redlock.Facts{}, nil
+func (w grantingConn) Facts(context.Context, string, clock.Clock) (*node.Facts, error) {
+	return &node.Facts{}, nil
 }
 
 func locker(t testing.TB, trace *redlock.Trace) *redlock.Locker {

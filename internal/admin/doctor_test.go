@@ -16,15 +16,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // sampleDiagnosis returns a diagnosis with a variety of node states and findings.
 func sampleDiagnosis() diagnosis {
-	facts := func(change func(f *redlock.Facts)) *redlock.Facts {
-		f := &redlock.Facts{
+	facts := func(change func(f *node.Facts)) *node.Facts {
+		f := &node.Facts{
 			Server: "redis", Version: "7.0.15", RedisVersion: "7.0.15", UptimeS: 1_000_000, Role: "master", MaxMemoryPolicy: "noeviction",
-			Persistence: redlock.Persistence{AppendOnly: "yes", AppendFsync: "always", NoFsyncOnRewrite: "no", Save: "no", LastSave: "ok"},
-			RoundTripMS: 0.21, Clock: &redlock.ClockFacts{AheadMS: 0.3, WithinMS: 0.105},
+			Persistence: node.Persistence{AppendOnly: "yes", AppendFsync: "always", NoFsyncOnRewrite: "no", Save: "no", LastSave: "ok"},
+			RoundTripMS: 0.21, Clock: &node.ClockFacts{AheadMS: 0.3, WithinMS: 0.105},
 		}
 		change(f)
 		return f
@@ -38,17 +39,17 @@ func sampleDiagnosis() diagnosis {
 		Report: redlock.Report{
 			Voters: 2, Quorum: 4,
 			Nodes: []redlock.NodeReport{
-				{Node: "10.0.0.1:6379", Votes: true, Run: "4770c3ef", Durable: "yes", ClockOffset: &redlock.ClockFacts{AheadMS: 0.1, WithinMS: 0.205}, Facts: facts(func(*redlock.Facts) {})},
+				{Node: "10.0.0.1:6379", Votes: true, Run: "4770c3ef", Durable: "yes", ClockOffset: &node.ClockFacts{AheadMS: 0.1, WithinMS: 0.205}, Facts: facts(func(*node.Facts) {})},
 				{Node: "10.0.0.2:6379", WhyNot: "does not answer: connection refused"},
 				{Node: "10.0.0.3:6379", WhyNot: "is quarantined for 9s more: restarted 23s ago, MaxTTL 30s", QuarantinedS: 8.4, Run: "1286f598", Durable: "no",
-					ClockOffset: &redlock.ClockFacts{AheadMS: -1200, WithinMS: 0.205}, Facts: facts(func(f *redlock.Facts) { f.UptimeS, f.Server, f.Version = 23, "valkey", "9.1.2" })},
-				{Node: "/run/r.sock", Votes: true, Run: "b2e53ec7", Durable: "unknown", ClockOffset: &redlock.ClockFacts{AheadMS: 700, WithinMS: 50}, Facts: facts(func(f *redlock.Facts) {
+					ClockOffset: &node.ClockFacts{AheadMS: -1200, WithinMS: 0.205}, Facts: facts(func(f *node.Facts) { f.UptimeS, f.Server, f.Version = 23, "valkey", "9.1.2" })},
+				{Node: "/run/r.sock", Votes: true, Run: "b2e53ec7", Durable: "unknown", ClockOffset: &node.ClockFacts{AheadMS: 700, WithinMS: 50}, Facts: facts(func(f *node.Facts) {
 					f.UptimeS, f.MaxMemory, f.MaxMemoryPolicy, f.RoundTripMS, f.Refused = 3700, 1<<30, "allkeys-lru", 45, []string{"client|kill", "config|get"}
 				})},
-				{Node: "10.0.0.5:6379", WhyNot: "is one of 6 nodes of a cluster", Run: "c0ffee00", Durable: "no", Facts: facts(func(f *redlock.Facts) {
+				{Node: "10.0.0.5:6379", WhyNot: "is one of 6 nodes of a cluster", Run: "c0ffee00", Durable: "no", Facts: facts(func(f *node.Facts) {
 					f.UptimeS, f.Cluster, f.ClusterNodes, f.Clock = 61, true, 6, nil
 				})},
-				{Node: "10.0.0.6:6379", WhyNot: "is quarantined for 31s more: restarted 1s ago, MaxTTL 30s", QuarantinedS: 31, Durable: "no", Facts: &redlock.Facts{Version: "\x1b[2Jevil"}},
+				{Node: "10.0.0.6:6379", WhyNot: "is quarantined for 31s more: restarted 1s ago, MaxTTL 30s", QuarantinedS: 31, Durable: "no", Facts: &node.Facts{Version: "\x1b[2Jevil"}},
 			},
 			Findings: []redlock.Finding{
 				{Severity: redlock.Problem, Node: "10.0.0.2:6379", Text: "does not answer: connection refused\nsecond line: check that the server is running"},

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
@@ -98,7 +98,7 @@ func TestDoctorTTLLeavesMarginWhenStrict(t *testing.T) {
 }
 
 func TestDoctorDescribesReplication(t *testing.T) {
-	for want, facts := range map[string]redlock.Facts{
+	for want, facts := range map[string]node.Facts{
 		"Sentinel master with 2 replicas; keeps accepting writes in a partition":     {Discovery: "sentinel", Replicas: 2},
 		"Cluster master with 1 replica; accepts writes for up to 15s in a partition": {Discovery: "cluster", Cluster: true, Replicas: 1, IsolationS: 15},
 		"1 replica; rejects writes without its replicas":                             {Replicas: 1, NeedsReplicas: true},

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 const (
@@ -78,7 +79,7 @@ type path struct {
 	way *nodetest.Way
 }
 
-func (p path) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, error) {
+func (p path) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	return p.way.Connect(ctx, limit)
 }
 
@@ -93,24 +94,24 @@ func custom(hook func(node string, send func()) error) func(redlock.Node) redloc
 	return func(n redlock.Node) redlock.Node { return customNode{n, hook} }
 }
 
-func (n customNode) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, error) {
+func (n customNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	conn, err := n.Node.Connect(ctx, limit)
 	return customConn{conn, n}, err
 }
 
 type customConn struct {
-	redlock.Conn
+	node.Conn
 	node customNode
 }
 
-func (c customConn) Send(ctx context.Context, ops []*redlock.Op) (err error) {
+func (c customConn) Send(ctx context.Context, ops []*node.Op) (err error) {
 	for _, op := range ops {
-		if op.Kind > redlock.OpRelease {
+		if op.Kind > node.OpRelease {
 			return errors.ErrUnsupported
 		}
-		if op.Kind == redlock.OpAcquire && op.Key == startKey && c.node.hook != nil {
+		if op.Kind == node.OpAcquire && op.Key == startKey && c.node.hook != nil {
 			if lost := c.node.hook(c.node.String(), func() { err = c.Conn.Send(ctx, ops) }); lost != nil {
-				op.Reply = redlock.Reply{}
+				op.Reply = node.Reply{}
 				return lost
 			}
 			return err

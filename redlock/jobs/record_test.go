@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
@@ -201,7 +202,7 @@ func TestOnceClaimsNothingOnQuarantinedNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(1)
 		c[0].Restart(false)
-		if wantOutcome(t, c.host(t, redlock.Config{}).Locker, "outage"); c[0].Carried(redlock.OpAcquire) > 0 {
+		if wantOutcome(t, c.host(t, redlock.Config{}).Locker, "outage"); c[0].Carried(node.OpAcquire) > 0 {
 			t.Error("Once tried to set a key")
 		}
 	})

@@ -101,7 +101,7 @@ var invariants = []invariant{
 	{"I6", "a key, queue or reservation outlasts its use", regexp.MustCompile(`after its last use|still has a (queue|reservation) for`)},
 	{"I7", "an operation fails on healthy nodes or takes too long", regexp.MustCompile(`failed on healthy nodes|took .*, want|did not terminate`)},
 	{"I8", "Release or Extend returns the wrong result", regexp.MustCompile(`a second Release|Extend returned ErrLost`)},
-	{"Conn", "two batches in flight share a key", regexp.MustCompile(`two batches in flight to`)}, // the contract of redlock.Conn
+	{"Conn", "two batches in flight share a key", regexp.MustCompile(`two batches in flight to`)}, // the contract of node.Conn
 	{"I9", "a Locker does not close cleanly", regexp.MustCompile(`after Close|^\S+: Close: |goroutine|blocked`)},
 }
 

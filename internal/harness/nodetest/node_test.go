@@ -9,9 +9,10 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-func connect(t *testing.T, n *Node) redlock.Conn {
+func connect(t *testing.T, n *Node) node.Conn {
 	t.Helper()
 	c, err := n.Connect(context.Background(), time.Minute)
 	if err != nil {
@@ -21,8 +22,8 @@ func connect(t *testing.T, n *Node) redlock.Conn {
 	return c
 }
 
-func acquire(token redlock.Token) []*redlock.Op {
-	return []*redlock.Op{{Kind: redlock.OpAcquire, Key: "k", Token: token, TTL: time.Minute}}
+func acquire(token redlock.Token) []*node.Op {
+	return []*node.Op{{Kind: node.OpAcquire, Key: "k", Token: token, TTL: time.Minute}}
 }
 
 func TestResumedNodeExecutesQueuedBatchesUnlessKilled(t *testing.T) {
