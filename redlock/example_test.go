@@ -15,11 +15,11 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
-	// Do waits for the lock, renews it while the function runs, and releases it.
-	err := locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
+	// Do waits up to 10 s for the lock, renews it while the function runs, and releases it.
+	err := locker.WithMaxWait(10*time.Second).Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
 		fmt.Println("holding", lease.Key())
 		return ctx.Err() // ctx is canceled if the lock is lost
 	})
@@ -46,7 +46,7 @@ func Example() {
 func ExampleDial() {
 	ctx := context.Background()
 	urls := []string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}
-	locker, err := redlock.Dial(urls, redlock.Config{Strict: true})
+	locker, err := redlock.Dial(urls, redlock.Config{KeyPrefix: "lock:", Strict: true})
 	if err != nil {
 		log.Fatal(err) // invalid URL or setting
 	}
@@ -66,8 +66,30 @@ func ExampleDial() {
 	}
 }
 
-// This example needs a Sentinel group. For a program that uses a single server, see
-// examples/counter in the repository.
+// This example needs a Redis server. Open also accepts a Sentinel or cluster client.
+func ExampleOpen() {
+	ctx := context.Background()
+	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379"})
+	defer client.Close()
+
+	// Set Strict instead of BestEffort if a second holder would do harm.
+	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close(ctx)
+
+	err = locker.WithMaxWait(time.Second).Do(ctx, "report", func(ctx context.Context, lease *redlock.Lease) error {
+		fmt.Println("holding", lease.Key())
+		return ctx.Err() // ctx is canceled if the lock is lost
+	})
+	if err != nil {
+		log.Print(err)
+	}
+}
+
+// This example needs a Sentinel group and two small servers, which keep locking while the
+// group fails over. For the group alone, use Open.
 func ExampleFromClient() {
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName:    "main",
@@ -75,22 +97,53 @@ func ExampleFromClient() {
 	})
 	defer client.Close()
 
-	// The servers must set min-replicas-to-write. Audit warns if they do not.
-	locker, err := redlock.New([]redlock.Node{redlock.FromClient(client)}, redlock.Config{Strict: true})
+	nodes, err := redlock.ParseNodes("locks-a:6379", "locks-b:6379")
 	if err != nil {
 		log.Fatal(err)
 	}
+	// The group's servers must set min-replicas-to-write. Audit warns if they do not.
+	locker, err := redlock.New(append(nodes, redlock.FromClient(client)), redlock.Config{KeyPrefix: "lock:", Strict: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close(context.Background())
+}
+
+// This example reports a wrong address or password at startup. With Strict, the timeout
+// must cover a quarantine.
+func ExampleLocker_Ready() {
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
+	defer locker.Close(context.Background())
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	if err := locker.Ready(ctx); err != nil {
+		log.Fatal(err) // names each node and what it is waiting for
+	}
+	fmt.Println("ready")
+	// Output: ready
+}
+
+// This example gives up on a lock that another caller holds.
+func ExampleLocker_WithMaxWait() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
-	err = locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
-		fmt.Println("holding", lease.Key())
+	other, err := locker.Acquire(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer other.Release(ctx)
+
+	err = locker.WithMaxWait(50*time.Millisecond).Do(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
+		fmt.Println("generating the report") // may take longer than 50 ms
 		return nil
 	})
-	if err != nil {
-		log.Print(err)
+	if !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) {
+		fmt.Println("gave up: lock is held")
 	}
+	// Output: gave up: lock is held
 }
 
 // Call Init from the program that provisions the nodes, never from their clients.
@@ -107,7 +160,7 @@ func ExampleInit() {
 // Set Config.Name to the host name, so that other clients can see which host holds a lock.
 func ExampleConfig_name() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{Name: "orders-7f9c4"}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{Name: "orders-7f9c4"}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	lease, err := locker.Acquire(ctx, "stock:42")
@@ -127,7 +180,7 @@ func ExampleConfig_name() {
 
 func ExampleLocker_TryAcquire() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	lease, err := locker.TryAcquire(ctx, "report")
@@ -151,7 +204,7 @@ func ExampleLocker_TryAcquire() {
 // This example skips the work, instead of waiting, while another caller holds the lock.
 func ExampleLocker_TryDo() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	generateReport := func() {
@@ -195,7 +248,7 @@ func ExampleTrace() {
 		Lost: func(redlock.LostEvent) { lost.Add(1) },
 	}
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{Trace: trace}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{Trace: trace}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	for _, key := range []string{"stock:42", "stock:7", "stock:42"} {
@@ -211,7 +264,7 @@ func ExampleTrace() {
 // pauses, but blocks others for longer after a crash. Both Lockers share their connections.
 func ExampleLocker_WithTTL() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	tolerant, err := locker.WithTTL(30 * time.Second)
@@ -232,7 +285,7 @@ func ExampleLocker_WithTTL() {
 // any of them while the order is placed.
 func ExampleLocker_DoAll() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	items := []string{"stock:42", "stock:7"}
@@ -254,7 +307,7 @@ func ExampleLocker_DoAll() {
 // This example reads the catalog at the same time as another reader, and excludes writers.
 func ExampleLocker_DoShared() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{Fair: true}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{Fair: true}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	other, err := locker.AcquireShared(ctx, "catalog")
@@ -281,7 +334,7 @@ func ExampleLocker_DoShared() {
 // This example limits the calls to a supplier to two at a time, over all processes.
 func ExampleLocker_DoSlot() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	const slots = 2
@@ -309,7 +362,7 @@ func ExampleLocker_DoSlot() {
 // A request handler locks an order, and a worker continues under the same lock.
 func ExampleLocker_TakeOver() {
 	ctx := context.Background()
-	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Dial or redlock.New
+	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Open
 	defer locker.Close(ctx)
 
 	// In the handler:
