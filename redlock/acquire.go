@@ -15,29 +15,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// Acquire waits until it has acquired key or ctx is done. Goroutines that share
-// the Locker are served in order, and one that gives up leaves its place among other
-// processes to the next. Only if they keep giving up before they can finish an attempt
-// does the newest go first. Config.Backoff sets the delay between attempts.
+// Acquire waits for key until ctx is done or the limit of [Locker.WithMaxWait] has
+// passed. The caller must release the lease, and renew it with [Lease.KeepAlive] if
+// needed. Goroutines are served in order, and with [Config.Fair] so are processes.
 //
-// With [Config.Fair], processes are served in order too, and are notified of their
-// turn. Without it, they poll. While the lock keeps changing holders, an attempt
-// then queries one node first, and the rest only if that node grants.
-//
-// Without Fair, a process that keeps reacquiring a key also pauses so that others
-// can get it. If it has seen them compete for the key, it pauses after serving its
-// own queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
-// for each second that the process held the key, with a minimum of 16 ms and a
-// maximum of 250 ms.
-//
-// Once a majority of nodes has proved too slow for Config.NodeTimeout or ctx's deadline,
-// Acquire does not set the key until they reply in time, because that would only keep it
-// from other clients.
-//
-// If ctx is done or the Locker is closed, the error wraps that cause and the
-// result of the latest attempt on key, even if another goroutine made it:
-// ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
-// finished. An invalid key returns ErrInvalid.
+// If ctx is done or the Locker is closed, the error wraps that cause and the result of
+// the latest finished attempt on key, if any: [ErrHeld], [ErrNoQuorum] or [ErrTooSlow].
+// An invalid key returns [ErrInvalid].
 func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 	if l.maxWait == noWait {
 		return l.TryAcquire(ctx, key)
@@ -51,25 +35,13 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 	return l.finishAcquire(ctx, "acquire", key, begun, l.waitForKey(wait, key, begun))
 }
 
-// TryAcquire acquires key if it is free, without waiting for a holder. If
-// several processes try a free key at once and split the vote, each retries
-// after a random delay, so that one of them wins. It also retries if it loses
-// its connections but can open new ones.
+// TryAcquire is like [Locker.Acquire], but does not wait for a holder. It takes at most
+// [Config.NodeTimeout], except that it waits for a new Locker's connections and marker
+// keys.
 //
-// It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
-// prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
-// *AttemptError that wraps
-//   - ErrHeld if another lease holds the key. If it is an exclusive lease of
-//     this Locker, no node is queried. A key that is reserved for a waiter (see
-//     [Config.Fair]) counts as held.
-//   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
-//   - ErrTooSlow if the replies came after the validity had ended.
-//   - ctx's error or ErrClosed if the call was interrupted.
-//
-// TryAcquire takes at most Config.NodeTimeout, except that it waits for a
-// Locker's first connections up to their dial timeout and, with Config.Strict,
-// for the marker keys. A failed attempt is undone on each node as soon as the node
-// is reachable.
+// It returns [ErrInvalid] if key is empty, exceeds 1024 bytes with its prefix, or is
+// reserved by Fenced, Strict or Fair. Any other error is an [*AttemptError] that wraps
+// [ErrHeld], [ErrNoQuorum], [ErrTooSlow], [ErrClosed] or ctx's error.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 	if err := l.checkKey(key); err != nil {
 		return nil, err

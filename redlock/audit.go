@@ -16,16 +16,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A Report is the result of [Locker.Audit]: the state of each node, whether a
-// quorum can vote, and any findings. See [audit.Report].
+// A Report is the result of [Locker.Audit].
 type Report = audit.Report
 
-// A NodeReport is the part of a [Report] that describes one node, including
-// whether it counts toward the quorum. See [audit.NodeReport].
+// A NodeReport is the part of a [Report] that describes one node.
 type NodeReport = audit.NodeReport
 
-// A Finding is a problem, warning or note from [Locker.Audit] about one node or
-// the whole set. See [audit.Finding].
+// A Finding is a problem, warning or note in a [Report].
 type Finding = audit.Finding
 
 // A Severity classifies a [Finding] as a [Problem], a [Warning] or a [Note].
@@ -43,25 +40,15 @@ const (
 	Note = audit.Note
 )
 
-// Audit checks the configuration and health of all nodes. The report lists
-// which nodes count toward the quorum, why the others do not, and any problems
-// with a node or with the whole set. Call it at startup, from periodic
-// monitoring, or when troubleshooting.
+// Audit reports which nodes count toward the quorum, why the others do not, and any
+// unsafe settings. With [Config.BestEffort], risks of a second holder are only notes, and
+// a marker key is a warning.
 //
-// Audit does not interfere with locking. It opens a separate connection to each
-// node, and tries the lock's commands and scripts on an unused key without writing
-// it. Each node has its dial timeout to connect, and then the longer of 1 s and
-// twice [Config.NodeTimeout] to reply, plus a dozen round trips if it is distant.
-// An unresponsive node is a finding, not an error. With [Config.BestEffort], the risks
-// of a second holder are notes, and a marker key of [Config.Strict] is a warning.
-//
-// Audit may be called every few seconds. If a Redis node rejects a command that
-// locking does not need, such as CONFIG GET, Audit reports that result for five
-// minutes, or until the node restarts, before it sends the command again. That
-// includes the permissions for [Config.Fair], which it tests on an unused channel.
-//
-// If ctx is done or the Locker is closed, Audit returns no report and an error
-// that wraps ctx's error or [ErrClosed].
+// Audit does not disturb locking, and may be called every few seconds. It remembers a
+// denied optional command, such as CONFIG GET, for five minutes or until the node
+// restarts. Once connected, a node has about a second to reply, or twice
+// [Config.NodeTimeout] if longer. An unresponsive node is a finding; the error wraps only
+// ctx's error or [ErrClosed].
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	if !l.beginCall() {
 		return nil, &lockerError{"audit", ErrClosed}
@@ -77,10 +64,8 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	return audit.Judge(answers, l.auditor().rules()), nil
 }
 
-// Audit is like [Locker.Audit], but reports what a new Locker with the given nodes
-// and cfg would find. It writes nothing to the nodes, whereas a Locker with
-// [Config.Strict] writes missing marker keys. The error wraps [ErrInvalid] if [New]
-// would reject nodes or cfg.
+// Audit is like [Locker.Audit] for a new Locker, but writes nothing, not even marker
+// keys. It returns [ErrInvalid] if [New] would.
 func Audit(ctx context.Context, nodes []Node, cfg Config) (*Report, error) {
 	cfg, nodes, err := prepare(nodes, cfg)
 	if err != nil {

@@ -7,27 +7,16 @@ import (
 	"sync"
 )
 
-// Close shuts the Locker down. New and waiting calls return ErrClosed, renewals
-// stop, and the contexts of all leases are canceled with ErrClosed as the cause.
+// Close cancels all calls and leases with [ErrClosed], releases the locks, and waits for
+// the Locker's goroutines and connections, except a Dialer or CredentialsProvider that
+// ignores its context. Later calls return the same result.
 //
-// A lease held by Do or its variants is released when its function returns. Close
-// waits for that until ctx is done or the lease's validity ends, so calling Close
-// inside the function does not deadlock. If Close stops waiting, it leaves the
-// key to expire and returns an error. All other leases are released at once.
+// A lock held by Do or a variant is released when its function returns. If ctx is done or
+// the lease runs out first, the key is left to expire and Close returns an error.
 //
-// Close also waits for failed attempts to be undone, and for the Locker's
-// goroutines and connections, except for a Dialer or CredentialsProvider that
-// ignores its context.
-//
-// A key blocks nobody once a majority of the nodes has released it, denied it or
-// never been sent it. Close waits at most [Config.NodeTimeout] for its other copies,
-// and then leaves them to expire without an error. For any other key, Close waits
-// until it has expired, which can take twice the TTL, so ctx should have a deadline.
-// If ctx is done first, Close closes the connections and returns an error that wraps
-// ctx's cause. In either case the error says which nodes may still have such keys,
-// and for how long.
-//
-// Later calls wait for the first and return its result.
+// If too few nodes reply to free a key, Close waits for it to expire, which can take
+// twice the TTL, so give ctx a deadline. The error says which nodes may still have such
+// keys, and wraps ctx's cause if ctx is done.
 func (l *Locker) Close(ctx context.Context) error {
 	if !l.beginClose() {
 		select {

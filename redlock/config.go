@@ -16,114 +16,62 @@ const (
 	fenceTTLs = 10   // minimum ratio of FenceTTL to MaxTTL
 )
 
-// A Config configures a [Locker]. The zero value is valid and uses the
-// defaults.
+// A Config configures a [Locker]. The zero value is valid, except for [Open]. For advice,
+// see https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#settings.
 type Config struct {
-	// TTL is how long the nodes keep a lock that is not extended, and therefore
-	// how long a crashed holder blocks other clients. If zero, it is 10 s, or
-	// MaxTTL if that is shorter.
-	//
-	// [Locker.Do] renews the lease, so the work may take longer than the TTL. A
-	// renewed lease survives a pause or an outage of about half the TTL. Without
-	// renewal, allow ten times the 99th-percentile duration of the work.
+	// TTL is how long a crashed holder blocks others. [Locker.Do] renews the lease, so work
+	// may take longer. If zero, it is 10 s, or MaxTTL if shorter.
 	TTL time.Duration
 
-	// NodeTimeout limits how long a call waits for replies from a majority. An
-	// unresponsive minority delays a call only if the other nodes disagree. If
-	// zero, it is TTL/20, at least min(50 ms, TTL/5) and at most 1 s: 500 ms for
-	// a TTL of 10 s. With only one node, it is up to TTL/4 and at most 5 s, because
-	// no other node can reply instead. A value above TTL/4 is rejected.
-	//
-	// It must cover scheduling delays in this process, a second round trip if
-	// Fenced is set and the nodes' counters differ, and about 25 round trips
-	// for simultaneous TryAcquire calls to resolve a split vote.
+	// NodeTimeout limits the wait for replies from a majority, and can be at most TTL/4. It
+	// should cover scheduling delays and 25 round trips. If zero, it is 500 ms for the
+	// default TTL, or 2.5 s with one node.
 	NodeTimeout time.Duration
 
-	// MaxTTL is the longest TTL that any client of these nodes may use; longer
-	// TTLs are rejected. All clients must use the same value. If zero, it is
-	// 30 s. Unless DurableNodes or BestEffort is set, new and restarted nodes are
-	// quarantined for about this long, so prefer renewing a short TTL to raising it.
-	//
-	// If a node can fail over, MaxTTL must exceed the longest TTL in use by the
-	// time for which an old master may keep accepting writes; see [FromClient].
+	// MaxTTL is the longest TTL allowed, and about the length of a quarantine. All clients
+	// must use the same value. If zero, it is 30 s. A node that can fail over needs a
+	// margin; see [FromClient].
 	MaxTTL time.Duration
 
-	// MaxHold limits how long a lease is renewed automatically after the caller
-	// receives it, so that hung work cannot hold a lock forever. The lease then
-	// expires with an [ErrLost] that mentions MaxHold. If zero, there is no
-	// limit.
+	// MaxHold limits how long a lease is renewed after the caller receives it, so that hung
+	// work ends with [ErrLost]. If zero, there is no limit.
 	MaxHold time.Duration
 
-	// Drift bounds how far the clocks of the nodes and this client may diverge
-	// during a TTL. That allowance is subtracted from each lease's validity.
-	// The zero value allows 1% of the TTL plus 2 ms.
+	// Drift bounds how far clocks may diverge during a TTL, and is subtracted from each
+	// lease. If zero, it is 1% of the TTL plus 2 ms.
 	Drift clock.Drift
 
-	// Backoff returns how long Acquire waits after its nth consecutive failed
-	// attempt, counting from 0. It may be called concurrently. A negative
-	// result is treated as zero. If nil, [FullJitter] from 2 ms to 250 ms is
-	// used.
-	//
-	// While the lock keeps changing holders, n is capped so that long waiters
-	// do not starve. The cap falls from 4 to 2 as other clients overtake the
-	// caller. If the key holds 16 KiB or more of application data, Acquire
-	// waits at least a second per MiB, up to MaxTTL.
-	//
-	// With Fair, it applies to the first waiter, in case the holder crashes, and to
-	// waiters that cannot be notified. Keep it below 300 ms, or they can miss their turn.
+	// Backoff returns the delay after the nth consecutive failed attempt, counting from 0;
+	// n is capped while the lock keeps changing holders. It may be called concurrently, and
+	// a negative result means zero. If nil, it is [FullJitter] from 2 ms to 250 ms. With
+	// Fair, keep it below 300 ms, or waiters can miss their turn.
 	Backoff func(n int) time.Duration
 
-	// Fenced gives each lease a fencing token, a number greater than that of
-	// every earlier lease on the key; see [Lease.Fence]. All clients that write
-	// to the same protected resource must set it.
-	//
-	// Acquiring then runs a script instead of SET, and the nodes store a second
-	// key, the fence counter, for each key locked within the last FenceTTL. Use
-	// [Locker.WithoutFencing] for keys that need no token.
+	// Fenced gives each lease a fencing token; see [Lease.Fence]. All clients that write to
+	// the same resource must set it.
 	Fenced bool
 
-	// FenceTTL is how long a node keeps the fence counter of a key that is no
-	// longer being locked. If zero, it is the longer of 24 h and ten times
-	// MaxTTL. With Fenced, it must be at least one minute and at least ten
-	// times MaxTTL.
+	// FenceTTL is how long a node keeps an unused key's fence counter: at least one minute
+	// and ten times MaxTTL. If zero, it is 24 h, or that minimum if longer.
 	FenceTTL time.Duration
 
-	// DurableNodes asserts that the nodes never lose a granted key in a
-	// restart. That requires "appendonly yes", "appendfsync always",
-	// "no-appendfsync-on-rewrite no", and disks that honor fsync. The Locker
-	// trusts the assertion and counts a restarted node at once, unless it knew
-	// the node before the restart and the node now reports no append-only file.
-	//
-	// If false, a restarted node is quarantined until any lock that it lost
-	// must have expired: for MaxTTL plus about a second, and at least 5 s with
-	// Fenced. With Strict, DurableNodes does not apply to a node that has lost
-	// its marker, or to a Sentinel group or cluster.
+	// DurableNodes skips the quarantine after a restart, by asserting that the nodes fsync
+	// every write. It does not apply to a known node that returns without an append-only
+	// file or, with Strict, to a Sentinel group, a cluster or a node that has lost its
+	// marker.
 	DurableNodes bool
 
-	// AllowUnidentified lets nodes vote even if they do not identify
-	// themselves, for example because an ACL or a proxy blocks INFO. For such
-	// nodes, the Locker cannot detect restarts, replicas, or two addresses of
-	// one server. ElastiCache Serverless, which reports no uptime, then votes at
-	// once instead of one quarantine period after each client's first contact.
-	//
-	// With Strict, it also admits nodes that do not report their eviction policy,
-	// and nodes behind a provider's proxy, such as ElastiCache Serverless and Redis
-	// Enterprise. Strict then detects a flush, but not eviction, a failover or a
-	// restart from a snapshot, each of which can give a lock two holders. A Sentinel
-	// group or cluster must still allow INFO.
+	// AllowUnidentified lets nodes vote that hide their identity or eviction policy, as
+	// behind a proxy or without INFO. Their restarts, failovers, evictions and duplicate
+	// addresses may then give a lock two holders.
 	AllowUnidentified bool
 
-	// KeyPrefix is prepended to every key stored on the nodes. It must contain a
-	// hash tag, as in "{locks}:", for a Redis Cluster that serves as one node, and
-	// with Strict for a node that may hide several shards; see AllowUnidentified.
-	// With [FromShards], it must not contain "{".
+	// KeyPrefix is prepended to every key, and must be the same in all clients. For hash
+	// tags, see [Open], [FromClient] and [FromShards].
 	KeyPrefix string
 
-	// Name identifies this process as the holder of its locks; the host name is
-	// a good choice. It is stored on the nodes after the lock token, and other
-	// clients see it in errors, votes and inspections. TakeOver replaces the
-	// stored name, and Resume keeps it. Name must be printable and at most
-	// 128 bytes long. If empty, locks carry no name.
+	// Name, usually the host name, shows other clients who holds a lock. It is optional,
+	// and must be printable and at most 128 bytes long.
 	Name string
 
 	// Clock is the source of time. If nil, [clock.System] is used.
@@ -132,62 +80,29 @@ type Config struct {
 	// Trace specifies optional hooks for lock and node events.
 	Trace *Trace
 
-	// Strict quarantines a node after a flush, a failover or a forward jump of its
-	// clock, and not only after a restart. It excludes nodes that can evict keys,
-	// that run a version before Redis 6.2.7, that shorten long TTLs, or that other
-	// clients use in a set of an incompatible size; see also AllowUnidentified. Set
-	// it in production if a second holder would do harm, and BestEffort otherwise.
-	// Sentinel and Cluster require one of the two; see [FromClient].
-	//
-	// Each node then stores one marker key, KeyPrefix + "quorumlock:marker", which
-	// the Locker reads with every batch of requests. A node without a marker is
-	// quarantined from the first contact, even if it has run for long: a client cannot
-	// tell a first use from a loss of data. Clients without Strict share locks with
-	// those that set it, but detect none of these faults.
+	// Strict quarantines a node on its first use and after a flush, failover or clock jump,
+	// not only after a restart. Each node stores a marker key, and needs Redis 6.2.7 or
+	// later without eviction. All clients of a lock must set it.
 	Strict bool
 
-	// Fair serves waiting processes in order of arrival and notifies each of its turn,
-	// instead of letting them poll. It is required for [Locker.AcquireShared]. The order
-	// is advisory: faults can disturb it, and exclusion does not depend on it.
-	//
-	// The nodes then store a queue for each key that has waiters, and one key named
-	// KeyPrefix + "quorumlock:waiting". The first wait opens a second connection to each
-	// node, which needs the ACL rules "+publish +subscribe &quorumlock:*". Without them,
-	// order still holds, but waiters poll.
-	//
-	// Set it, with the same KeyPrefix, in all clients of a busy key. Other clients are
-	// still excluded, but get no turn while the key has waiters.
+	// Fair serves waiting processes in order and notifies them, instead of letting them
+	// poll. Set it in all clients of a busy key, or the others starve. See
+	// https://github.com/quorumlock/quorumlock/blob/main/docs/waiting.md.
 	Fair bool
 
-	// Notice is how long before the end of its validity a lease ends and its context is
-	// canceled. The key stays on the nodes, so a holder that is cut off has that long to
-	// stop before another client can start. If zero or shorter, it is min(10 ms, TTL/50).
-	//
-	// It can be at most TTL/2. Renewal starts with two thirds of the TTL left, and must
-	// succeed before the notice begins: with a TTL of 15 s and a Notice of 5 s, a lease
-	// survives an outage of just under 5 s. There is no notice if the key is deleted, and
-	// less if the process is paused.
+	// Notice ends a lease that long before it expires, which gives a holder that is cut off
+	// time to stop. A deleted key gives no notice. The default and minimum is min(10 ms,
+	// TTL/50), and the maximum is TTL/2.
 	Notice time.Duration
 
-	// BestEffort states that a rare second holder is acceptable, as when the lock only
-	// prevents wasted work. No node is then quarantined, and no marker key is stored.
-	// Every master that can run the commands votes, even if it evicts keys, fails over
-	// or does not identify itself. Detectable replicas and duplicates still do not.
-	//
-	// A lock has one holder as long as each node is one master that keeps its keys. After
-	// a restart, flush, eviction or failover, another client can acquire a lock that is
-	// still held. An earlier lease that has lost its majority ends at its next renewal that
-	// reaches all nodes, and at the latest when it expires.
-	//
-	// BestEffort cannot be combined with Strict, Fenced or DurableNodes. One client that
-	// sets it voids exclusion for the keys that it shares with Strict clients.
+	// BestEffort quarantines no node, so a restart, flush, eviction or failover can give a
+	// lock a second holder, even among Strict clients of the same key. It cannot be
+	// combined with Strict, Fenced or DurableNodes.
 	BestEffort bool
 }
 
-// FullJitter returns an exponential backoff function for [Config.Backoff]. Each
-// delay is uniformly random between zero and a ceiling, which starts at first
-// and doubles with each failure up to limit. The randomness keeps clients that
-// fail together from retrying together.
+// FullJitter returns a [Config.Backoff] whose delays are uniformly random up to a
+// ceiling, which starts at first and doubles with each failure up to limit.
 func FullJitter(first, limit time.Duration) func(n int) time.Duration {
 	first, limit = max(first, 1), max(limit, 1)
 	return func(n int) time.Duration {

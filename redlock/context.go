@@ -11,19 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// Context returns a context that is canceled when the lease ends, with a cause
-// that wraps [ErrLost], [ErrReleased] or [ErrClosed]. Unless the process is
-// paused, it is canceled [Config.Notice] before the validity runs out. It inherits
-// the values of the context that acquired the lease, but not its deadline or cancellation.
-//
-// The context's Err method reads the clock, so it detects an expiry even if
-// Done has not been closed yet. Derived contexts do not, and may lag by up to
-// min(TTL/20, 100 ms) after a system suspend.
-//
-// Checking the context before a write does not make the write safe. The process
-// can be paused after the check, and a paused virtual machine may not notice
-// the expiry until its next renewal. To reject stale writes, the resource must
-// check a fencing token; see [Lease.Fence].
+// Context returns a context that is canceled when the lease ends, with a cause that wraps
+// [ErrLost], [ErrReleased] or [ErrClosed]. It inherits only the values of the acquiring
+// context. Its Err method reads the clock; derived contexts may lag by min(TTL/20,
+// 100 ms) after a system suspend.
 func (l *Lease) Context() context.Context {
 	if l.isZero() {
 		ctx, cancel := context.WithCancelCause(context.Background())

@@ -6,36 +6,29 @@ import (
 	"strings"
 )
 
-// Do acquires key as Acquire does, calls fn while renewing the lease, and then
-// releases it. fn's context is canceled when ctx is done, the lease is lost or
-// the Locker is closed. Do always waits for fn, and does not release the lock
-// before fn returns.
+// Do acquires key as [Locker.Acquire] does, calls fn while renewing the lease, and
+// releases it when fn returns, panics or exits its goroutine. fn's context is canceled
+// when ctx is done, the lease is lost or the Locker is closed. To limit only the wait,
+// use [Locker.WithMaxWait].
 //
-// [Ran] reports whether Do called fn. If not, the error is that of Acquire.
-// Otherwise it is fn's error, joined with ErrLost or ErrClosed if the lease ended
-// before fn returned; fn may then have run partly without the lock. Do returns
-// fn's error unwrapped unless the lease ended or the error contains an error of
-// this package. A nil error means that fn succeeded under the lock. A slow or
-// failed release is reported only to Trace.Released.
+// A nil error means that fn succeeded under the lock. If [Ran] reports false, the error
+// is that of Acquire. Otherwise it is fn's error, joined with [ErrLost] or [ErrClosed] if
+// the lease ended before fn returned, and wrapped if it contains an error of this
+// package. A failed release is reported only to [Trace.Released].
 //
-// If fn panics or calls runtime.Goexit, Do releases the lease. Locks are not
-// re-entrant: acquiring key inside fn fails at once if the call uses fn's context
-// or a child of it. With any other context, the call waits for its own caller.
+// Locks are not re-entrant: acquiring key inside fn fails at once with fn's context or a
+// child of it, and waits for itself with any other.
 func (l *Locker) Do(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, key, l.Acquire, fn)
 }
 
-// TryDo is like Do, but acquires key as TryAcquire does. If another client holds
-// the key, the error wraps ErrHeld and [Ran] reports false.
+// TryDo is like [Locker.Do], but acquires key as TryAcquire does.
 func (l *Locker) TryDo(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, key, l.TryAcquire, fn)
 }
 
-// Ran reports whether the call of [Locker.Do], or of a variant such as [Locker.TryDo],
-// that returned err called its function. Ran(nil) is true.
-//
-// errors.Is cannot tell: the function may itself return a context's error, or
-// ErrHeld from another lock.
+// Ran reports whether the call of [Locker.Do] or a variant that returned err called its
+// function, which may itself return any error. Ran(nil) is true.
 func Ran(err error) bool {
 	return errors.As(err, new(*ranError)) || !containsLockError(err)
 }

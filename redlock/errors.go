@@ -17,28 +17,19 @@ import (
 
 // These errors are usually wrapped. Test for them with [errors.Is].
 var (
-	// ErrHeld means that the lock is taken: other leases hold the key on so many
-	// nodes that no quorum is possible, or the key changed holders between the
-	// last attempts. Wait, or retry later. Waiting does not help if the message
-	// says that the caller holds the lock itself, or that the key's value is
-	// not a lock.
+	// ErrHeld means that the lock is taken, or keeps changing holders. Retry later, unless
+	// the message says that the caller holds it, or that the key's value is not a lock.
 	ErrHeld = errors.New("redlock: held by another client")
 
-	// ErrNoQuorum means that too few nodes voted, so the state of the lock is
-	// unknown. Nodes may be down, unreachable, quarantined or excluded from
-	// voting, or may have lost a key that they had just granted.
-	// [AttemptError.Votes] has the reason for each node. Alert an operator.
-	// It takes precedence over ErrHeld while a majority is quarantined. With
-	// Config.Strict, unreachable nodes count toward that majority.
+	// ErrNoQuorum means that too few nodes voted, so the lock's state is unknown. It takes
+	// precedence over ErrHeld while a majority is quarantined or, with Strict, quarantined
+	// or unreachable.
 	ErrNoQuorum = errors.New("redlock: no quorum")
 
-	// ErrTooSlow means that a quorum granted the request, but so late that none
-	// of the requested TTL was left. After [Lease.Extend], the lease keeps its
-	// previous expiry.
+	// ErrTooSlow means that the TTL ran out before a quorum replied.
 	ErrTooSlow = errors.New("redlock: too slow: TTL ran out before a quorum was reached")
 
-	// ErrLost means that a lease expired, or that a majority of nodes no longer
-	// holds its key. Another client may have the lock, so stop the work.
+	// ErrLost means that a lease expired or lost its majority. Stop the work.
 	ErrLost = errors.New("redlock: lease lost")
 
 	// ErrReleased means that the lease has been released or handed over.
@@ -47,8 +38,7 @@ var (
 	// ErrClosed means that [Locker.Close] has been called.
 	ErrClosed = errors.New("redlock: locker closed")
 
-	// ErrInvalid means that a setting or argument is invalid. The message names
-	// the value and the requirement. Nothing was sent to the nodes.
+	// ErrInvalid means that a setting or argument is invalid. Nothing was sent.
 	ErrInvalid = errors.New("redlock: invalid argument")
 )
 
@@ -106,9 +96,8 @@ func (reentrantError) Error() string {
 
 func (reentrantError) Unwrap() error { return ErrHeld }
 
-// An AttemptError describes a failed operation on a key. It wraps one of this
-// package's sentinel errors, the error of the context that interrupted the
-// operation, or both.
+// An AttemptError describes a failed operation on a key. It wraps one of this package's
+// errors, a context's error, or both.
 type AttemptError struct {
 	// Op is the operation that failed: "acquire", "extend", "release", "inspect",
 	// "hand over", "take over", "resume", "ready" or, in package jobs,
@@ -116,27 +105,21 @@ type AttemptError struct {
 	Op string
 	// Key is the lock's key, without Config.KeyPrefix.
 	Key string
-	// Attempts is how many times the operation was tried on the nodes. It is zero
-	// if no node was queried.
+	// Attempts is how many times the operation was tried on the nodes.
 	Attempts int
 	// Elapsed is the duration of the call, including any waiting.
 	Elapsed time.Duration
-	// Local reports that a valid lease of the same Locker holds the key, so no
-	// node was queried.
+	// Local reports that this Locker holds the key, so no node was queried.
 	Local bool
 	// Votes holds each node's result in the last attempt.
 	Votes []Vote
 
 	causes []error
-	slots  int // the size of the semaphore, or zero for a lock
+	slots  int  // the size of the semaphore, or zero for a lock
 	nested bool // the local lease is that of the caller's own context
 }
 
-// Error returns the operation, the key and the cause on one line. For [ErrHeld],
-// it names the holder if known, and mentions a node only if its key is not a
-// lock. For other causes, it lists the nodes that did not grant the operation,
-// except those whose reply was not needed. If the lease expired after a failed
-// renewal, it lists the nodes of that renewal instead. Votes has the full details.
+// Error returns the operation, the key, and the holder or failed nodes.
 func (e *AttemptError) Error() string {
 	parts := []string{errorPrefix + e.Op}
 	if e.Key != "" {
@@ -156,9 +139,8 @@ func (e *AttemptError) Error() string {
 	return text + " " + e.describeVotes()
 }
 
-// Unwrap returns the causes, for [errors.Is] and [errors.As]. It omits the
-// errors in Votes, so that a node's timeout is not mistaken for the caller's
-// deadline.
+// Unwrap returns the causes. It omits the errors in Votes, so that a node's timeout is
+// not mistaken for the caller's.
 func (e *AttemptError) Unwrap() []error { return e.causes }
 
 // contextError returns an error that wraps both ctx.Err and ctx's cause. A

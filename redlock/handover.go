@@ -18,16 +18,12 @@ import (
 
 var errHandedOver = fmt.Errorf("%w by HandOver", ErrReleased)
 
-// HandOver ends the lease in this process and leaves the lock on the nodes. It
-// returns a string for [Locker.TakeOver] that contains the token and the fencing
-// token; keep it out of logs. The lock is not renewed until it is taken over, so
-// call Extend first if that may take long.
+// HandOver ends the lease but leaves the lock, unrenewed, on the nodes. It returns a
+// secret token for [Locker.TakeOver].
 //
-// If the lease has ended, the error wraps ErrLost, ErrReleased or ErrClosed. A
-// shared lease stays held, and the error wraps ErrInvalid.
-// HandOver blocks only if the lease's acquire is being resent to a node after a
-// reconnect. If that node does not reply within Config.NodeTimeout, HandOver
-// gives up the lock and returns ErrLost.
+// If the lease has ended, the error wraps [ErrLost], [ErrReleased] or [ErrClosed]. A
+// shared lease stays held, with [ErrInvalid]. After a reconnect, HandOver may wait
+// [Config.NodeTimeout] for that node, and then give up the lock with ErrLost.
 func (l *Lease) HandOver() (token string, err error) {
 	if l.isZero() {
 		return "", errNoLease
@@ -70,28 +66,21 @@ func (l *Lease) awaitResendsForHandOver(start clock.Instant) bool {
 	return true
 }
 
-// TakeOver continues a lock on key that another process handed over, or held
-// when it died. token is the result of [Lease.HandOver], or string(lease.Token())
-// of a dead process. The previous holder must not still be using its lease, and
-// no process may call Resume with the same token.
+// TakeOver continues another process's lock for [Config.TTL], with the same fencing token
+// and this Locker's [Config.Name]. token is the result of [Lease.HandOver], or
+// string(lease.Token()) of a dead process, and works once. Nobody may still use that
+// lease or resume it. A lease without a fencing token, or the value of a redsync mutex,
+// needs a Locker without fencing.
 //
-// If the lease has no fencing token, l must not use fencing either; see
-// [Locker.WithoutFencing]. token may then also be the value of a redsync mutex.
-//
-// TakeOver replaces the token with a new one on a majority of nodes, so at most
-// one call with a given token succeeds. The lease lasts for Config.TTL from now,
-// keeps the fencing token, and carries this Locker's Config.Name.
-//
-// A failed call deletes its new token, which may forfeit the lock. In particular,
-// simultaneous calls may all fail. The error wraps
-//   - ErrLost if a majority does not hold the token: it has expired, been used or
-//     been forfeited. Call Acquire, and check whether the work has been done.
-//   - ErrNoQuorum, ErrTooSlow or ctx's error if the result is uncertain. TakeOver
-//     may be retried, and returns ErrLost if the lock was forfeited.
-//   - ErrHeld if this Locker has the lease and has not handed it over.
-//   - ErrInvalid for a malformed key or token, and together with
-//     errors.ErrUnsupported if a node is not a [node.Swapper].
-//   - ErrClosed.
+// A failed call may forfeit the lock, and simultaneous calls may all fail. The error
+// wraps
+//   - [ErrLost] if the token has expired, been used or been forfeited. Call Acquire, and
+//     check whether the work is done.
+//   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if TakeOver may be retried.
+//   - [ErrHeld] if this Locker still has the lease.
+//   - [ErrInvalid] for a malformed key or token, and with [errors.ErrUnsupported] if a
+//     node is not a [node.Swapper].
+//   - [ErrClosed].
 func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error) {
 	for i := range l.nodes.Len() {
 		n := l.nodes.Node(i)
@@ -126,22 +115,12 @@ func (l *Locker) swapToken(ctx context.Context, key string, previous Token, know
 	return res
 }
 
-// Resume continues a lease on key that another process handed over, or held when
-// it died. token is the result of [Lease.HandOver], or string(lease.Token()) of a
-// dead process. A majority of nodes must still hold the lock. The lease lasts for
-// Config.TTL from now, and keeps its token, fencing token and holder name.
+// Resume is like [Locker.TakeOver], but keeps the token and the holder's name, and a
+// failed call leaves the lock intact. A resumed lease that expires never deletes the key,
+// because another process may have resumed it. An original holder that did not call
+// HandOver still does.
 //
-// The error wraps ErrLost if a majority no longer holds the lock, ErrHeld if this
-// Locker already has the lease, and ErrInvalid for a malformed token. After
-// ErrNoQuorum, ErrTooSlow or ctx's error, the lock is intact and Resume may be
-// retried.
-//
-// A resumed lease that has expired never deletes the key, because another process
-// may have resumed it since. An original holder that does not call HandOver still
-// deletes the key when its own lease ends.
-//
-// Deprecated: All processes that resume one token hold the lock at the same time,
-// with the same fencing token, as happens when a queue delivers a job twice. Use
+// Deprecated: All processes that resume one token hold the lock at the same time. Use
 // [Locker.TakeOver], which accepts a token only once.
 func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) {
 	return l.inherit(ctx, "resume", key, token, l.resume)

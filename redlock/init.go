@@ -21,43 +21,24 @@ const (
 
 var errMarkerRaced = errors.New("a running client has just written the marker key: stop the clients, and try again")
 
-// Init writes the marker key of [Config.Strict] on each node that has none. It
-// never replaces a marker. nodes and cfg must match those of the clients, except
-// that Strict is implied. With [Config.BestEffort], it only validates them.
+// Init writes the missing marker keys of [Config.Strict], which starts the first
+// quarantine early, or skips it if all nodes are new. nodes and cfg must match the
+// clients', except that Strict is implied. With BestEffort, Init only validates them.
 //
-// Init is optional. Without it, the first client writes the markers, and locking starts
-// one quarantine later.
+// Init is optional. Never call it at program start: nodes that have just lost their locks
+// look new. See
+// https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#strict.
 //
-// If no node has a marker, and all report that they started within one quarantine
-// period and were never replicas, they vote at once. Otherwise each node that gets
-// a marker is quarantined from now, instead of from the first contact by a client.
-//
-// Call Init when you provision nodes, never at program start. It cannot tell new
-// nodes from nodes that have all just lost their data, and locks may still be held
-// on those.
-//
-// Init writes nothing unless every node replies and is eligible to vote. If a write
-// fails, it is safe to call Init again. The error wraps [ErrInvalid] if nodes or
-// cfg is invalid, or ctx's error if ctx is done.
+// It writes nothing unless every node replies and is eligible to vote, and is safe to
+// retry. Invalid arguments return [ErrInvalid], and cancellation ctx's error.
 func Init(ctx context.Context, nodes []Node, cfg Config) error {
 	return initMarkers(ctx, nodes, cfg, protocol.Rules.PlanInit, 0)
 }
 
-// InitUnused is like [Init], but the caller asserts that no client holds or is acquiring
-// a lock under cfg.KeyPrefix. The nodes then vote at once for new Lockers with
-// [Config.Strict], however long they have run, and also after a restart or a failover.
-// A running Locker still completes any quarantine that it has started.
-//
-// InitUnused never replaces a valid marker, so it does not disturb running Lockers. If
-// such a marker records a quarantine that is not over, it only clears that record.
-//
-// If the assertion is false, a lock that the nodes have lost can get a second holder.
-// Call InitUnused when you provision nodes or in tests, never at program start: an
-// empty standby that has just taken over an address looks like an unused server.
-//
-// With [Config.Fenced], InitUnused waits a second before it writes, because a lost fence
-// counter can be that far ahead of the clock. If the nodes have just lost their data,
-// first wait twice as long as the largest error of any clock.
+// InitUnused is like [Init], but lets new Lockers use the nodes at once. The caller
+// asserts that no client holds or is acquiring a lock under cfg.KeyPrefix; otherwise that
+// lock can get a second holder. Never call it at program start. With [Config.Fenced], it
+// takes a second.
 func InitUnused(ctx context.Context, nodes []Node, cfg Config) error {
 	var delay time.Duration
 	if cfg.Fenced {

@@ -11,36 +11,28 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// An Inspection is a snapshot of a key's state on the nodes. It may already be
-// stale when it is returned, so use it for diagnostics and metrics, never for
-// mutual exclusion.
+// An Inspection is a snapshot of a key, for diagnostics. It may already be stale.
 type Inspection struct {
 	// Key is the inspected key, without Config.KeyPrefix.
 	Key string
-	// Held reports whether a majority of nodes holds the key for the same
-	// lease, shared or not, or for the same lock of another program.
+	// Held reports whether a majority holds the key for one lease, or for another program's
+	// lock.
 	Held bool
-	// Holder is the digest of the holder's lock token, if Held is true and there
-	// are no Readers.
+	// Holder is the digest of an exclusive holder's lock token.
 	Holder string
 	// HolderName is the holder's [Config.Name], if any.
 	HolderName string
 	// Remaining is how long a majority will keep the key unless it is extended.
 	Remaining time.Duration
-	// NoLock is non-nil if the key on a majority of nodes was not written by
-	// this package: its value is not a lock token, it has no TTL, or it is not
-	// a string. Usually the lock's name collides with an application key. The
-	// lock cannot be acquired while that key exists.
+	// NoLock is non-nil if the key was not written by this package, and blocks the lock.
+	// Usually it collides with an application's key.
 	NoLock error
-	// Votes holds each node's result: Granted, with the holder, if the node has
-	// the key, and Denied if it does not. A vote's Err is set if the key on
-	// that node cannot be a lock.
+	// Votes is Granted for each node that has the key, and Denied if it does not.
 	Votes []Vote
 	// Readers lists the shared leases that a majority of nodes holds.
 	Readers []Reader
-	// Waiters lists the calls in the key's queue, from first to last. A Locker has one
-	// at most, however many of its goroutines wait. Only a Locker with [Config.Fair]
-	// reads the queue.
+	// Waiters lists the key's queue in order, with at most one call per Locker. It is read
+	// only with [Config.Fair].
 	Waiters []Waiter
 }
 
@@ -57,9 +49,8 @@ type Waiter struct {
 	Shared bool   // it waits for a shared lease
 }
 
-// Inspect reports who holds key. It queries all nodes and waits up to
-// [Config.NodeTimeout] for all replies. If the missing replies could change the
-// result, it returns a partial Inspection and an error that wraps
+// Inspect reports who holds key, waiting up to [Config.NodeTimeout] for all nodes. If
+// missing replies could change the result, it returns a partial Inspection and
 // [ErrNoQuorum].
 func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	if err := l.checkKey(key); err != nil {
@@ -116,7 +107,7 @@ func (i *Inspection) addListing(l node.Listing) {
 	}
 }
 
-// String returns a short description of the key's holders, remaining TTL and waiters.
+// String describes the key's holders, TTL and waiters.
 func (i Inspection) String() string {
 	text := "not held by a majority"
 	switch {

@@ -15,13 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
-// A Lease is a lock held for a limited time. It ends when it is released or
-// handed over, when it expires, when an extension finds that a majority of
-// nodes no longer holds it, or when its Locker is closed. [Lease.Context] is
-// then canceled.
-//
-// A Lease is safe for concurrent use. Its methods may be called on a nil or
-// zero Lease, which is never held.
+// A Lease is a lock held until it is released, handed over or lost, or its Locker is
+// closed. It is safe for concurrent use. A nil or zero Lease is never held.
 type Lease struct {
 	locker     *Locker
 	key        string
@@ -75,9 +70,8 @@ func (l *Lease) Key() string {
 	return l.key
 }
 
-// Token returns the lock token, the random value that the nodes store for this
-// lease. Anyone who knows it can release the lock, so keep string(token) out of
-// logs. Printing the Token itself shows only its digest.
+// Token returns the lock token. Anyone who knows it can release the lock, so keep
+// string(token) out of logs.
 func (l *Lease) Token() Token {
 	if l == nil {
 		return ""
@@ -85,11 +79,9 @@ func (l *Lease) Token() Token {
 	return l.token
 }
 
-// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false, or the
-// lease is shared or comes from [Locker.WithoutFencing]. Fencing tokens for a key strictly
-// increase with each lease, so a resource can use them to reject stale writes;
-// see package [github.com/quorumlock/quorumlock/fence]. Extend does not change
-// the token.
+// Fence returns the lease's fencing token. Tokens for a key increase with each lease, so
+// a database can reject stale writes; see package [fence]. It is zero without
+// [Config.Fenced], for a shared lease, and with [Locker.WithoutFencing].
 func (l *Lease) Fence() fence.Token {
 	if l == nil {
 		return 0
@@ -97,26 +89,22 @@ func (l *Lease) Fence() fence.Token {
 	return l.fence
 }
 
-// String returns a description with the lease's key and token digest. It is
-// safe to log.
+// String returns the key and the token's digest.
 func (l *Lease) String() string {
 	return fmt.Sprintf("lease %s on %q", l.Token().Digest(), l.Key())
 }
 
-// GoString returns the same text as String, so that %#v does not reveal the
-// token.
+// GoString is like String, so that %#v hides the token.
 func (l *Lease) GoString() string { return l.String() }
 
-// LogValue implements [slog.LogValuer]. It returns the key and the token's
-// digest.
+// LogValue returns the key and the token's digest.
 func (l *Lease) LogValue() slog.Value {
 	return slog.GroupValue(slog.String("key", l.Key()), slog.String("token", l.Token().Digest()))
 }
 
-// Remaining returns how long the lease remains valid according to the local
-// clocks, or zero if it is not held. It accounts for time spent in a system
-// suspend, but may miss time during which a hypervisor paused the machine.
-// The result includes [Config.Notice], and drops to zero when only that is left.
+// Remaining returns how long the lease remains valid, including [Config.Notice], or zero
+// if it has ended. It accounts for a system suspend, but may miss the pause of a virtual
+// machine.
 func (l *Lease) Remaining() time.Duration {
 	if l.isZero() {
 		return 0
@@ -124,9 +112,8 @@ func (l *Lease) Remaining() time.Duration {
 	return l.checkExpiry(l.locker.clock.Now())
 }
 
-// Until returns the wall-clock time at which the lease expires, or the zero
-// time if it is not held. Use it only for display: unlike [Lease.Remaining],
-// the result becomes wrong if the wall clock is adjusted.
+// Until returns the wall-clock time of expiry, or zero if the lease has ended. Use it for
+// display, and [Lease.Remaining] for decisions.
 func (l *Lease) Until() time.Time {
 	if l.isZero() {
 		return time.Time{}

@@ -19,9 +19,12 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// A Locker acquires locks on a fixed set of nodes. It is safe for concurrent
-// use. Create one per process and node set with [New] or [Dial], and call
-// [Locker.Close] when it is no longer needed.
+// A Locker acquires locks on a fixed set of nodes. It is safe for concurrent use. It
+// keeps a connection and a goroutine per node, more for a distant node or with
+// [Config.Fair], and none per idle lease.
+//
+// A call on one key returns within [Config.NodeTimeout] after its context is done, except
+// that Do and its variants wait for their function.
 type Locker struct {
 	*core
 	ttl         time.Duration
@@ -64,14 +67,9 @@ type core struct {
 	firstConnects quorum.Ballot // result of each lane's first connection attempt
 }
 
-// New returns a Locker that uses nodes. All clients that share locks must use
-// the same nodes. Three nodes tolerate one failure, and five tolerate two. A
-// single node works but tolerates none, and an even number tolerates no more
-// than the odd number below it.
-//
-// New connects in the background, and succeeds even if nodes are down or cannot
-// vote. The Locker starts working once a majority is reachable and out of
-// quarantine. If nodes or cfg is invalid, the error wraps [ErrInvalid].
+// New returns a Locker on nodes, which all clients of a lock must share. It connects in
+// the background, and succeeds even if nodes are down; see [Locker.Ready]. Invalid
+// arguments return [ErrInvalid].
 func New(nodes []Node, cfg Config) (*Locker, error) {
 	cfg, nodes, err := prepare(nodes, cfg)
 	if err != nil {
@@ -120,8 +118,8 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	return l, nil
 }
 
-// Dial is like [New] but takes the nodes' addresses. Each element of urls is an
-// address, or a list of addresses separated by commas, semicolons or white space:
+// Dial is like [New] but takes addresses. Each element of urls is an address, a JSON
+// array of them, or a list separated by commas, semicolons or white space:
 //
 //	host:port
 //	redis://user:password@host:port/db   (or valkey://)
@@ -130,32 +128,26 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 //	redis+sentinel://host:port/db?master_name=name&addr=host:port&password=password
 //	redis+cluster://user:password@host:port?addr=host:port&shards=3
 //
-// In a URL, the port defaults to 6379 and the database to 0; the host has no
-// default. Reserved characters in a password must be percent-encoded. Query
-// options are those of go-redis' ParseURL. In a list, host:port cannot follow a
-// URL with credentials, TLS, a database, options or a socket path.
+// A URL needs a host. The port defaults to 6379 and the database to 0. Percent-encode
+// reserved characters in a password. Options are those of go-redis' ParseURL,
+// ParseFailoverURL or ParseClusterURL; addr can be repeated.
 //
-// A list may also be a JSON array of strings. A # at the start of a line or after
-// white space begins a comment. A comment needs its own line if it contains an
-// address or could be the rest of a password or socket path.
+// A Sentinel or cluster URL is one node, as from [FromClient], or with shards=3 those of
+// [FromShards]. In a Sentinel URL, the port defaults to 26379, credentials before the
+// host are the sentinels', and the options username and password are the master's. For
+// TLS, use rediss+sentinel:// or rediss+cluster://.
 //
-// A Sentinel or cluster URL is one node, with the requirements and the guarantee of
-// [FromClient]. With the option shards=3, a cluster URL is the three nodes of
-// [FromShards] instead. The other options are those of go-redis' ParseFailoverURL or
-// ParseClusterURL: addr adds a sentinel or a member, and can be repeated. In a
-// Sentinel URL, the port defaults to 26379, credentials before the host are the
-// sentinels', and the options username and password are the master's. For TLS, use
-// rediss+sentinel:// or rediss+cluster://.
+// TLS trusts the system's authorities. For other authorities, client certificates and
+// skip_verify=true, see
+// https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#private-certificate-authorities.
 //
-// With TLS, certificates are verified against the system's authorities. To trust a
-// private CA, name its PEM file in the environment variable SSL_CERT_FILE, which
-// affects the whole process and is ignored on macOS and Windows. The option
-// skip_verify=true, in any URL with TLS, accepts every certificate, so anyone who can
-// intercept the connection can read the password and grant locks. For other TLS
-// settings, such as a client certificate, use [Redis] or [FromClient].
+// In a list, host:port cannot follow a URL with credentials, TLS, a database, options or
+// a socket path. A # that starts a line or follows white space begins a comment, which
+// needs its own line if it contains an address or could be the rest of a password or
+// socket path.
 //
-// Dial returns [ErrInvalid] for a malformed or empty address, or for more than 15
-// nodes. The error gives the position and the cause, and never contains a password.
+// Dial returns [ErrInvalid] for a malformed or empty address, or more than 15 nodes. The
+// error never contains a password.
 func Dial(urls []string, cfg Config) (*Locker, error) {
 	nodes, err := ParseNodes(urls...)
 	if err != nil {
@@ -172,10 +164,9 @@ func prepare(nodes []Node, cfg Config) (Config, []Node, error) {
 	return cfg, nodes, joinErrors(err, cfg.validate())
 }
 
-// WithTTL returns a Locker that uses ttl for its leases and shares all other
-// state with l. Closing either closes both. It returns [ErrInvalid] if [New]
-// would reject ttl as Config.TTL, including if it is too short for
-// [Config.NodeTimeout]. A ttl below Config.TTL shortens [Config.Notice] in proportion.
+// WithTTL returns a Locker that uses ttl and shares all other state with l, so closing
+// either closes both. It returns [ErrInvalid] if [New] would reject ttl as [Config.TTL].
+// A shorter ttl shortens [Config.Notice] in proportion.
 func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err := l.cfg.checkTTL("ttl", ttl); err != nil {
 		return nil, err
@@ -194,14 +185,10 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	return &derived, nil
 }
 
-// WithoutFencing returns a Locker whose leases have no fencing token, and which
-// shares all other state with l. Closing either closes both.
-//
-// Use it for keys that are locked only once, such as request or job IDs. With
-// [Config.Fenced], each of them would leave a fence counter on the nodes for
-// [Config.FenceTTL]. Do not use it for keys that are also locked with fencing:
-// the leases exclude each other, but one without a token cannot be fenced off.
-// If a lease is handed over, call [Locker.TakeOver] without fencing too.
+// WithoutFencing returns a Locker whose leases have no fencing token, and which shares
+// all other state with l. It saves the fence counter of keys that are locked only once,
+// such as job IDs. Do not use it for keys that are also locked with fencing: its leases
+// cannot be fenced off.
 func (l *Locker) WithoutFencing() *Locker {
 	derived := *l
 	derived.fenced = false

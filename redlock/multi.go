@@ -14,17 +14,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// MaxKeys is the largest number of distinct keys in one call of TryAcquireAll,
-// AcquireAll or DoAll. Every key is renewed three times per TTL, so a large set
-// needs a TTL several times as long as acquiring the set takes.
+// MaxKeys is the most distinct keys that one call can acquire.
 const MaxKeys = 50_000
 
-// Leases maps keys that were acquired together to their leases. Each lease is
-// renewed, as by [Lease.KeepAlive], from the moment it was acquired.
+// Leases maps keys that were acquired together to their leases, which are renewed
+// automatically.
 type Leases map[string]*Lease
 
-// Release releases all leases concurrently, as [Lease.Release] does, and joins
-// the errors. It takes at most Config.NodeTimeout for every 512 leases.
+// Release releases all leases and joins the errors. It takes at most [Config.NodeTimeout]
+// per 512 leases.
 func (s Leases) Release(ctx context.Context) error {
 	if len(s) == 0 {
 		return errNoLease
@@ -32,9 +30,8 @@ func (s Leases) Release(ctx context.Context) error {
 	return releaseAll(ctx, s.sorted())
 }
 
-// Context returns a context like that of [Lease.Context], which is canceled when
-// any of the leases ends. Each call allocates a context that lives as long as the
-// leases, so call it once.
+// Context is like [Lease.Context], but is canceled when any lease ends. Call it once:
+// each result lives as long as the leases.
 func (s Leases) Context() context.Context {
 	leases := s.sorted()
 	if len(leases) == 0 || leases[0].isZero() {
@@ -50,29 +47,16 @@ func sortByKey(leases []*Lease) []*Lease {
 	return leases
 }
 
-// TryAcquireAll acquires all keys or none, without waiting for their holders. On
-// failure it returns the error of TryAcquire for the first unavailable key in
-// sorted order. Duplicate keys share a lease. It returns ErrInvalid for no keys
-// or more than [MaxKeys].
-//
-// Simultaneous callers may each get some of the keys. To let one of them win, a
-// caller that has acquired its first key retries later keys that others hold.
-//
-// Keys are acquired in batches of 512. A batch of free keys takes one or two
-// round trips. Any batch takes at most Config.NodeTimeout, including retries
-// but not the releases after a failure.
-//
-// Trace.Acquired is called for each lease won, and for the unavailable key.
+// TryAcquireAll acquires all keys or none, and returns the error of [Locker.TryAcquire]
+// for the first unavailable key in sorted order. Duplicate keys share a lease. It returns
+// [ErrInvalid] for no keys or more than [MaxKeys]. It takes at most [Config.NodeTimeout]
+// per 512 keys, plus the releases after a failure.
 func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, error) {
 	return l.acquireSet(ctx, keys, (*keySet).tryAll)
 }
 
-// AcquireAll is like TryAcquireAll, but waits for each key as Acquire does.
-//
-// While it waits for a key, it holds only keys that sort before it. Callers
-// therefore cannot deadlock, however their keys overlap, provided that each
-// acquires all its keys in one call. If the calls of a Locker keep timing out on a later
-// key, the newest gets an earlier key first, because it has the most time left.
+// AcquireAll is like [Locker.TryAcquireAll], but waits as Acquire does. It takes keys in
+// sorted order, so callers cannot deadlock if each acquires all its keys in one call.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) {
 	if l.maxWait == noWait {
 		return l.TryAcquireAll(ctx, keys)
@@ -139,6 +123,9 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 }
 
 // tryAll implements TryAcquireAll.
+//
+// Simultaneous callers may each get some of the keys. To let one of them win, a caller
+// that has acquired its first key retries later keys that others hold.
 func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 	for len(s.held) < len(s.keys) {
 		if failure := s.tryUpTo(ctx, min(len(s.held)+batchSize, len(s.keys))); failure != nil {

@@ -14,9 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A Node is a server that votes on locks, usually an independent Redis master.
-// Use [Redis], [FromClient], [FromShards] or [ParseNodes] to create one, or
-// implement [node.Node].
+// A Node is a server that votes on locks. To implement one, see package [node].
 type Node = node.Node
 
 // A Conn is a connection to a node.
@@ -71,17 +69,14 @@ type Persistence = node.Persistence
 // Deprecated: Use [node.ClockFacts].
 type ClockFacts = node.ClockFacts
 
-// A QuarantineError reports that a node temporarily does not count toward the
-// quorum because it may have lost keys, as in a restart. It appears in
-// [Vote.Err]. See [node.QuarantineError].
+// A QuarantineError, in [Vote.Err], reports that a node does not vote yet because it may
+// have lost keys.
 type QuarantineError = node.QuarantineError
 
-// A QuarantineCause is the kind of event that started a quarantine. See
-// [node.QuarantineCause] for its values.
+// A QuarantineCause is the kind of event that started a quarantine.
 type QuarantineCause = node.QuarantineCause
 
-// ParseNodes returns the nodes that [Dial] would use for urls, to pass to [New],
-// [Init] or [Audit]. It does not connect.
+// ParseNodes returns the nodes that [Dial] would use for urls. It does not connect.
 func ParseNodes(urls ...string) ([]Node, error) {
 	addrs, err := redisaddr.Parse(urls...)
 	if err != nil {
@@ -94,70 +89,36 @@ func ParseNodes(urls ...string) ([]Node, error) {
 	return nodes, nil
 }
 
-// Redis returns a Node for the Redis or Valkey master, version 6 or later, that
-// opts describes. If opts is nil, it returns nil, which [New] rejects.
+// Redis returns a Node for a master that does not fail over. If opts is nil, it returns
+// nil.
 //
-// The node opens its own connections, so a busy application pool cannot delay a
-// renewal. It uses only the connection settings in opts: network, address,
-// dialer, DialTimeout, TLS, credentials and their providers, database, client
-// name, protocol, and OnConnect, which runs first on each new connection. Other
-// timeouts, retries and pool sizes are ignored. As in go-redis, a Username
-// without a Password does not authenticate unless AuthEmptyPassword is set.
-//
-// DialTimeout, one second by default, limits the wait for each reply of the handshake.
-// With [Config.Strict] or [Config.BestEffort], the node resolves its host name every
-// two seconds, and reconnects once the name leads to another master.
-//
-// For a master that can fail over, use [FromClient].
+// The node opens its own connections, so a busy pool cannot delay a renewal. It uses the
+// address, dialer, TLS, credentials, database, client name and protocol in opts, and runs
+// OnConnect first on each connection. As in go-redis, a Username without a Password needs
+// AuthEmptyPassword. It ignores retries, pool sizes and all timeouts but DialTimeout,
+// which limits each reply of the handshake and defaults to one second.
 func Redis(opts *redis.Options) Node {
 	return redisnode.New(opts)
 }
 
-// FromClient returns the master behind c as one node, which can be used alone or
-// among others. c may be a plain client, a Sentinel client or a cluster client. In
-// a cluster, the node is the master of the slot that the hash tag in
-// [Config.KeyPrefix] selects. [New] rejects the node if c is nil or of another kind,
-// such as a Ring.
+// FromClient returns the master behind a plain, Sentinel or cluster client as one node.
+// [New] rejects other clients. In a cluster, a hash tag in [Config.KeyPrefix], as in
+// "{locks}:", must select the master. Sentinel and cluster clients require
+// [Config.Strict] or [Config.BestEffort]; set one for a managed primary too. For the
+// conditions of a safe failover, see
+// https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#replicated-redis.
 //
-// Sentinel and cluster clients require [Config.Strict] or [Config.BestEffort]. Set one for
-// a plain client too if a replica can take over its address, as on most managed services.
-//
-// The node opens its own connections with c's settings, as [Redis] does, and does
-// not run c's hooks on them. A Sentinel client finds the master, so it must stay open.
-// The node calls a cluster client's NewClient once for each address, and may call its
-// ClusterSlots concurrently. A lookup may outlast [Locker.Close].
-//
-// With Strict, a lock has one holder across a failover, however many writes the replica
-// missed, if the old master stops accepting writes within S of the promotion, and S plus
-// the longest TTL in use is at most [Config.MaxTTL]. All clients must set Strict.
-// Sentinel's defaults do not limit S. The setting min-replicas-to-write does, unless
-// enough replicas are cut off together with the old master. Nothing limits S if the
-// old master is paused, because it accepts writes again when it resumes. A replaced
-// master must be demoted or restarted before it becomes the master again.
-//
-// Strict quarantines the node after a failover, so a Locker with no other nodes loses
-// all leases and grants none for about MaxTTL. To avoid that, add two independent
-// servers or, on a cluster, use [FromShards]. With BestEffort, the new master votes at
-// once, and a lock that it lacks can get a second holder.
+// The node connects as [Redis] does, without c's hooks. A Sentinel client must stay open.
+// A cluster client's NewClient is called once per address, and its ClusterSlots
+// concurrently. A lookup may outlast [Locker.Close].
 func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
 }
 
-// FromShards returns three nodes in the Redis Cluster behind c. Each is the master of
-// a fixed hash slot, and stores its keys with that slot's hash tag after
-// [Config.KeyPrefix]. While one master fails over or its slot moves, the other two keep
-// granting and renewing leases. [New] rejects the nodes unless c is a cluster client,
-// [Config.Strict] or [Config.BestEffort] is set, and KeyPrefix has no "{".
-//
-// The slots have different masters in any even split among three or more. If two share
-// a master, locking is as safe, but stops when that master fails; [Audit] reports this.
-//
-// Each node uses c as [FromClient] does, and must meet its condition for failovers.
-// With Strict, failovers of two of the masters within one quarantine stop locking until
-// the first quarantine ends, as in an upgrade that a provider paces.
-// Clients of FromShards and of FromClient use different keys, so they do not exclude
-// each other. Neither do clients with different prefixes, even if prefix and key add up
-// to the same name.
+// FromShards returns three shards of the Cluster behind c as nodes, so that locking
+// continues while one fails over. Each uses c as [FromClient] does, but with other keys,
+// so the two do not exclude each other. [New] requires a cluster client, [Config.Strict]
+// or [Config.BestEffort], and a KeyPrefix without "{".
 func FromShards(c redis.UniversalClient) []Node {
 	return redisnode.FromShards(c)
 }

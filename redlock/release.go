@@ -11,22 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
-// Release ends the lease and deletes its key on every node where the key still
-// holds the lease's token. The lease is no longer held from the moment of the
-// call, whatever the result.
-//
-// A nil error means that the lease was held until the call, and that the key is
-// now free on a majority of nodes. Otherwise the error is an [*AttemptError]
-// that wraps
-//   - [ErrLost] if the lease was already lost, or if a majority no longer held
-//     the key although the lease had not expired.
-//   - [ErrNoQuorum] if too few nodes replied. Their keys are deleted when they
-//     become reachable, or expire. Work done under the lock need not be
-//     repeated.
-//   - [ErrReleased] if the lease was already released. Nothing is sent.
-//
-// Release ignores the cancellation of ctx, so a canceled caller still frees the
-// lock. It takes at most [Config.NodeTimeout].
+// Release ends the lease, whatever the result. It ignores the cancellation of ctx, and
+// takes at most [Config.NodeTimeout]. It returns nil if the lock was held until the call
+// and is now free, and otherwise an [*AttemptError] that wraps
+//   - [ErrLost] if the lock was lost before the call.
+//   - [ErrNoQuorum] if too few nodes replied. The key is deleted later or expires, and
+//     the work need not be repeated.
+//   - [ErrReleased] if the lease was already released.
 func (l *Lease) Release(ctx context.Context) error {
 	return l.release(ctx, ErrReleased)
 }

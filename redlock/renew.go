@@ -11,20 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// Extend makes the lease last for ttl from the time of the call, less the
-// allowance for clock drift. It never shortens the lease. It needs a majority
-// of nodes that still hold the key and are not quarantined. It restores the
-// key in the background on nodes that lack it. It also does so if it finds no
-// quorum, unless no node confirms the key or one shows that it was deleted. A
-// retry can therefore succeed although the same nodes are still unreachable.
-// The lease ends [Config.Notice] early, so add that to the time that you need.
-//
-// The error wraps
-//   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged.
-//     Extend may be retried.
+// Extend makes the lease last for ttl from now, less [Config.Drift] and [Config.Notice].
+// It never shortens the lease. The error wraps
+//   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged. A retry may
+//     succeed, even while the same nodes are down.
 //   - [ErrLost], [ErrReleased] or [ErrClosed] if the lease has ended.
-//   - [ErrInvalid] if ttl is below 1 ms, does not exceed the allowance for
-//     clock drift, or is above [Config.MaxTTL].
+//   - [ErrInvalid] unless ttl is at least 1 ms, above the drift allowance and at most
+//     [Config.MaxTTL].
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if l.isZero() {
 		return errNoLease
@@ -118,15 +111,8 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 // can be in flight to one node.
 const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 
-// KeepAlive renews the lease in the background each time a third of its TTL has
-// elapsed, or up to a thirtieth of the TTL sooner to share a round trip with the
-// renewals of other leases. It returns immediately, and further calls have no effect.
-//
-// Renewal stops when the lease ends, or when [Config.MaxHold] has passed since
-// it was acquired. In the latter case the lease expires with an error that
-// mentions MaxHold. A failed renewal is retried while the lease is held: after
-// a short pause if nodes return errors or are unreachable, and after a tenth of
-// the TTL if a majority does not reply.
+// KeepAlive renews the lease in the background after each third of its TTL, retrying
+// failures, until it ends or [Config.MaxHold] has passed. Further calls have no effect.
 func (l *Lease) KeepAlive() {
 	if l.isZero() {
 		return

@@ -11,31 +11,23 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// MaxReaders is the largest number of shared leases on one key, over all processes.
+// MaxReaders is the most shared leases that a key can have.
 const MaxReaders = node.MaxReaders
 
 // ErrTooManyReaders means that a key already has [MaxReaders] shared leases. An error
 // that wraps it also wraps [ErrHeld].
 var ErrTooManyReaders = node.ErrTooManyReaders
 
-// AcquireShared waits for a shared lease on key: a read lock. Shared leases can be held
-// together, but never together with a lease from [Locker.Acquire] or with another
-// library's lock on key. Readers and writers are served in order, so a waiting writer
-// holds up later readers, except that the waiting readers of a Locker enter together.
-//
-// It requires [Config.Fair], and otherwise returns ErrInvalid. If key has [MaxReaders]
-// readers, it returns [ErrTooManyReaders]: at once, or after [Config.NodeTimeout] if the
-// call was already waiting. Other errors are as for Acquire.
-//
-// A shared lease has no fencing token, and cannot be upgraded or handed over. As with
-// sync.RWMutex, a reader that locks key again can wait for itself. That call fails at once
-// if it uses the lease's context or that of DoShared.
+// AcquireShared is like [Locker.Acquire], but takes a read lock, which excludes only
+// writers. It returns [ErrInvalid] without [Config.Fair], and [ErrTooManyReaders] if key
+// is full. The lease has no fencing token, and cannot be upgraded or handed over. A
+// reader must not lock key again; with the lease's context, that fails at once.
 func (l *Locker) AcquireShared(ctx context.Context, key string) (*Lease, error) {
 	return l.asReader(ctx, key, (*Locker).Acquire)
 }
 
-// TryAcquireShared is like AcquireShared, but returns ErrHeld instead of waiting if a
-// writer holds key or is in its queue. Other errors are as for [Locker.TryAcquire].
+// TryAcquireShared is like [Locker.AcquireShared], but returns [ErrHeld] if a writer
+// holds or waits for key.
 func (l *Locker) TryAcquireShared(ctx context.Context, key string) (*Lease, error) {
 	return l.asReader(ctx, key, (*Locker).TryAcquire)
 }
@@ -45,7 +37,7 @@ func (l *Locker) DoShared(ctx context.Context, key string, fn func(ctx context.C
 	return l.do(ctx, key, l.AcquireShared, fn)
 }
 
-// Shared reports whether l is a shared lease; see [Locker.AcquireShared].
+// Shared reports whether l is a read lock.
 func (l *Lease) Shared() bool { return !l.isZero() && l.locker.shared }
 
 // asReader calls acquire on a Locker whose leases are shared.

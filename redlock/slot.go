@@ -22,19 +22,12 @@ const MaxSlots = 64
 // NodeTimeout needs a longer TTL.
 const gateTTL = 2 * time.Second
 
-// AcquireSlot waits for one of n slots of the semaphore key, so that at most n callers
-// have a lease at a time. It returns ErrInvalid unless n is between 1 and [MaxSlots].
-// Other errors are as for [Locker.Acquire]. If callers disagree on n, the largest is the
-// limit, but a waiter with a smaller n holds up those behind it.
+// AcquireSlot is like [Locker.Acquire], but takes one of n slots of the semaphore key. It
+// returns [ErrInvalid] unless n is between 1 and [MaxSlots]. If callers disagree on n,
+// the largest is the limit, but a waiter with a smaller n holds up those behind it.
 //
-// The slots are the ordinary locks key+":slot:0" to key+":slot:" and n-1, and
-// [Lease.Key] names the one acquired. A fencing token orders the leases of that slot
-// only. A nested call takes another slot, so callers that nest can deadlock.
-//
-// If it finds no free slot, a process waits for the lock key+":gate", and then for all
-// slots at once. It passes the gate on within four round trips of getting a slot, having
-// served at most n of its calls. With [Config.Fair], processes get the gate in order of
-// arrival, and only a slot that nobody is waiting for can go to a newcomer.
+// [Lease.Key] names the slot, and a fencing token orders only that slot's leases. A
+// nested call takes another slot, and so can deadlock.
 func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
 	if l.maxWait == noWait {
 		return l.TryAcquireSlot(ctx, key, n)
@@ -42,8 +35,8 @@ func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, er
 	return l.acquireSlot(ctx, key, n, (*semaphore).wait)
 }
 
-// TryAcquireSlot is like AcquireSlot, but returns ErrHeld instead of waiting. It tries
-// the slots one after another as [Locker.TryAcquire] does, so it can take n round trips.
+// TryAcquireSlot is like [Locker.AcquireSlot], but returns [ErrHeld] instead of waiting.
+// It can take n round trips.
 func (l *Locker) TryAcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
 	return l.acquireSlot(ctx, key, n, (*semaphore).try)
 }

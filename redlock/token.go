@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A Token is the secret random value that proves ownership of a lock. It is not
-// a fencing token. Printing or logging it shows only a digest. See [node.Token].
+// A Token is the secret that proves ownership of a lock, not a fencing token. It prints
+// as a digest.
 type Token = node.Token
 
 // Config.Name is appended to the lock token after a space. Nodes and clients

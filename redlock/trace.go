@@ -10,45 +10,32 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// A Trace is a set of hooks that a Locker calls for logging, metrics and
-// tracing. Any hook may be nil. Hooks may run concurrently, and Lost may be
-// called after Released. They must return quickly, because most of them block
-// the operation that they report, and they must not call the Locker or its
-// leases. Events contain the digest of a lock token, never the token itself.
-//
-// An event's Context lets a hook find request values and the parent span. It is
-// the context of the call, and may already be canceled. For background events,
-// such as a renewal or a loss, it has the values of the context that acquired
-// the lease and is never canceled. Hooks must not retain it. Printing an event
-// omits the context, because its values may be sensitive.
+// A Trace holds optional hooks for logging, metrics and tracing. Hooks may run
+// concurrently, and Lost may follow Released. They must return quickly, and must not call
+// the Locker or its leases or retain an event's Context. That context may already be
+// canceled if it is a caller's.
 type Trace struct {
-	// Acquired is called once when a call that acquires, takes over or resumes
-	// a lease succeeds or fails. For a call on several keys, it is called for
-	// each lease acquired, and once more if the call fails. It is also called if
-	// package jobs cannot read or write a job's record.
+	// Acquired is called for each lease acquired, taken over or resumed, and once for a
+	// failed call, including a failed access to a job's record.
 	Acquired func(AcquireEvent)
-	// Extended is called after each renewal attempt and each call of Extend,
-	// unless Extend rejects its ttl or the Locker has shut down. It is not
-	// called for a renewal that Release, HandOver or Close interrupts.
+	// Extended is called after each renewal attempt and valid call of Extend, unless the
+	// Locker has shut down or Release or HandOver interrupts a renewal.
 	Extended func(ExtendEvent)
-	// Lost is called when a lease expires, or a majority no longer holds it,
-	// before it is released or handed over.
+	// Lost is called when a lease expires or loses its majority.
 	Lost func(LostEvent)
 	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
-	// Node is called when a connection to a node is established or ends, when
-	// the first attempt to connect fails, and when a reachable node is excluded
-	// from voting. Failed reconnects are not reported.
+	// Node is called when a node connects, disconnects, is excluded from voting or fails
+	// its first connection, but not for failed reconnects.
 	Node func(NodeEvent)
-	// Quarantined is called when a node's quarantine starts or starts again,
-	// including one that is already running on first contact.
+	// Quarantined is called when a quarantine starts, restarts or is first seen.
 	Quarantined func(QuarantineEvent)
 }
 
 // callNow calls hook on the current goroutine, instead of submitting it to a pool.
 func callNow(hook func()) { hook() }
 
-// An AcquireEvent describes a successful or failed acquisition of a lock.
+// An AcquireEvent describes a successful or failed acquisition.
 type AcquireEvent struct {
 	Key      string        // lock key, without Config.KeyPrefix
 	Token    string        // digest of the lock token; empty on failure
@@ -62,7 +49,7 @@ type AcquireEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// An ExtendEvent describes a successful or failed extension of a lease.
+// An ExtendEvent describes a successful or failed extension.
 type ExtendEvent struct {
 	Key       string        // lock key, without Config.KeyPrefix
 	Token     string        // digest of the lock token
@@ -87,7 +74,7 @@ type LostEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// A ReleaseEvent describes a successful or failed release or handover of a lease.
+// A ReleaseEvent describes a release or handover.
 type ReleaseEvent struct {
 	Key       string        // lock key, without Config.KeyPrefix
 	Token     string        // digest of the lock token
@@ -102,16 +89,14 @@ type ReleaseEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// A NodeEvent reports that a node has connected, has become unreachable, or is
-// excluded from voting.
+// A NodeEvent reports a change in a node's availability.
 type NodeEvent struct {
 	Node string // name of the node, as returned by Node.String
 	Up   bool   // whether the node is connected and not excluded
 	Err  error  // why the connection failed or ended, or why the node is excluded
 }
 
-// A QuarantineEvent reports that a node's grants have stopped counting because it
-// may have lost locks.
+// A QuarantineEvent reports a node's quarantine.
 type QuarantineEvent struct {
 	Node  string          // name of the node, as returned by Node.String
 	Cause QuarantineCause // kind of event that started the quarantine

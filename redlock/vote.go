@@ -21,39 +21,30 @@ import (
 type Vote struct {
 	// Node is the node's name, usually its address.
 	Node string
-	// Vote records whether the node granted or denied the operation, gave no
-	// usable reply, or was never sent it.
+	// Vote is the node's answer, if any.
 	Vote quorum.Vote
-	// RTT is the time until the reply arrived, including time in local queues.
-	// It is zero if there was no reply.
+	// RTT is the time until the reply, including local queues, or zero if none came.
 	RTT time.Duration
-	// Holder is the digest of the lock token that the node found in the key, if
-	// the node reported one.
+	// Holder is the digest of the lock token found in the key, if reported.
 	Holder string
 	// HolderName is the [Config.Name] of the key's holder, if any.
 	HolderName string
-	// Remaining is the key's remaining TTL, or zero if unknown. Redis nodes
-	// report it only for [Locker.Inspect].
+	// Remaining is the key's TTL. Redis nodes report it only for [Locker.Inspect].
 	Remaining time.Duration
-	// Foreign reports that the key's value was not written by this package. It
-	// is application data or another program's lock, and the node cannot grant
-	// the key while that value exists.
+	// Foreign reports that the key holds application data or another program's lock.
 	Foreign bool
 	// Readers reports that shared leases hold the key, and Reserved that a waiter goes
 	// first; see [Config.Fair]. Holder then has a fixed value, and HolderName is empty.
 	Readers, Reserved bool
-	// Quarantined is the time left in the node's quarantine, or zero. If it is
-	// positive, Vote is Unknown or Unsent, and Err is a [*QuarantineError] that
-	// gives the cause.
+	// Quarantined is the time left in the node's quarantine. If it is positive, Vote is
+	// Unknown or Unsent, and Err is a [*QuarantineError].
 	Quarantined time.Duration
-	// Err is the reason why the node gave no definite vote. If Vote is Denied,
-	// a non-nil Err means that the key holds data that is not a lock, which
-	// blocks the lock until it is removed, or is [ErrTooManyReaders].
+	// Err is why the node gave no definite vote. If Vote is Denied, it is nil,
+	// [ErrTooManyReaders], or says that the key's value is not a lock.
 	Err error
 }
 
-// String returns a description of the vote that contains no tokens or
-// credentials.
+// String describes the vote, without tokens or credentials.
 func (v Vote) String() string {
 	if detail := v.detail(); detail != "" {
 		return fmt.Sprintf("%s %s: %s", v.Node, v.Vote, detail)

@@ -14,6 +14,12 @@ import (
 
 // waitForKey waits in the Locker's queue for key, and then retries until it
 // acquires the key or ctx is done.
+//
+// Without Config.Fair, a process that keeps reacquiring a key pauses so that others can
+// get it: after serving its own queued goroutines if it has seen others compete, and
+// otherwise once a second. The pause lasts 16 ms for each second that the process held
+// the key, at least 16 ms and at most 250 ms. While the lock keeps changing holders, an
+// attempt queries one node first, and the rest only if that node grants.
 func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) result {
 	if err := l.beginAcquire(ctx, key); err != nil {
 		return failedResult(err)
