@@ -237,6 +237,16 @@ func TestMaxWaitDoesNotTakeHangForContention(t *testing.T) {
 	})
 }
 
+func TestMaxWaitDoesNotTakeBusyMomentForHang(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		mem[0].Put("k", string(newToken()), time.Minute)
+		l := newLocker(t, nodes, Config{TTL: time.Second, Backoff: func(int) time.Duration { return time.Millisecond }}).WithMaxWait(time.Second)
+		time.AfterFunc(800*time.Millisecond, func() { mem[0].Set(func(b *nodetest.Behaviour) { b.Late = time.Second }) })
+		wantGaveUp(t, time.Second, ErrHeld, func() error { return waitingWays["Do"](t.Context(), l, noWork) })
+	})
+}
+
 func TestDeadlineNamesNodeThatIsStillConnecting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)

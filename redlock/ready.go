@@ -46,10 +46,13 @@ func (l *Locker) Ready(ctx context.Context) error {
 	}
 }
 
+// minHang is the shortest silence that standing takes for a hang rather than a busy moment.
+const minHang = 500 * time.Millisecond
+
 // standing returns a vote for each node that says why it cannot vote now, if it cannot, and
 // reports whether too few can. With prompt, a node that owes a reply for long cannot either.
 func (l *Locker) standing(now clock.Instant, prompt bool) (votes []Vote, outage bool) {
-	timeout, _ := l.cfg.nodeTimeout(l.ttl) // not the longer default of one node, which most waits are shorter than
+	timeout, _ := l.cfg.nodeTimeout(l.ttl) // not the longer default of one node, which outlasts most waits
 	votes, voters := make([]Vote, l.nodes.Len()), 0
 	for i := range votes {
 		v := Vote{Node: l.nodes.Node(i).String(), Vote: quorum.Unsent}
@@ -61,7 +64,7 @@ func (l *Locker) standing(now clock.Instant, prompt bool) (votes []Vote, outage 
 			if why, ok := v.Err.(*QuarantineError); ok {
 				v.Quarantined = why.For
 			}
-		case prompt && l.nodes.Silence(i, now) >= timeout:
+		case prompt && l.nodes.Silence(i, now) >= max(timeout, minHang):
 			v.Vote, v.Err = quorum.Unknown, round.ErrSilent
 		default:
 			v.Err = round.ErrNotAwaited

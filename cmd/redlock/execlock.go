@@ -19,7 +19,8 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 // acquire calls fn under the lock, after waiting for up to s.wait. Only the wait
 // depends on ctx, so fn must ignore its own context.
 func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
-	// Unlike jobs.Once, exec also waits for an earlier tick's run, which takes several calls.
+	// It takes several calls to report a wait, and to wait for an earlier tick's run, which
+	// jobs.Once does not. They all belong to one tick, even if this process is paused.
 	begun := clock.System{}.Now()
 	lockaccess.To(locker).Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }

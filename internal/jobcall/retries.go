@@ -41,6 +41,13 @@ func (r *Retries) JoinAll(now clock.Instant) {
 	r.only = New(now)
 }
 
+// Joined returns the call that JoinAll began, or nil.
+func (r *Retries) Joined() *Call {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.only
+}
+
 // Begin returns the call for key that has recently failed, or else a new one.
 func (r *Retries) Begin(key string, now clock.Instant) *Call {
 	r.mu.Lock()

@@ -31,7 +31,7 @@ func Ensure(ctx context.Context, locker *redlock.Locker, key string, period time
 	if err := cmp.Or(err, checkHold("period", period)); err != nil {
 		return err
 	}
-	j.call = jobcall.New(j.access.Now())
+	j.call = cmp.Or(j.access.Retries().Joined(), jobcall.New(j.access.Now()))
 	if limit, limited := j.waitLimit.MaxWait(); limited && limit == 0 {
 		return j.tryPeriod(ctx, ctx)
 	}

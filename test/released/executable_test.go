@@ -34,7 +34,7 @@ func (r executable) on(nodes ...string) executable { return executable{r.program
 // command returns a command whose arguments are the words of line, and then args.
 func (r executable) command(ctx context.Context, line string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, r.program, append(strings.Fields(line), args...)...)
-	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","))
+	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","), "REDLOCK_PREFIX=")
 	cmd.WaitDelay = 10 * time.Second
 	return cmd
 }
