@@ -14,8 +14,8 @@
 // A restart, flush or failover can lose a lock that is still held. Would a second holder
 // do harm?
 //   - No: set [Config.BestEffort]. Locking resumes at once.
-//   - Yes: set [Config.Strict]. The server is then quarantined: it grants nothing for 32
-//     s, until its lost locks have expired. That includes its first use.
+//   - Yes: set [Config.Strict]. The server is then quarantined: it grants nothing for
+//     32 s, until its lost locks have expired. That includes its first use.
 //
 // A server that votes on locks is a node. With several nodes, as from [Dial] or on a
 // Cluster, a lock needs a majority of them, called a quorum.
