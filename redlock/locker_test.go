@@ -212,8 +212,8 @@ func TestREADMEProgram(t *testing.T) {
 	}
 	t.Parallel()
 	program := goSnippet(t, "../README.md", "package main")
-	if lines := strings.Count(program, "\n"); lines > 35 {
-		t.Errorf("the README's program has %d lines, want at most 35", lines)
+	if lines := strings.Count(program, "\n"); lines > 30 {
+		t.Errorf("the README's program has %d lines, want at most 30", lines)
 	}
 	replace := func(old, new string) {
 		if strings.Count(program, old) != 1 {
@@ -224,7 +224,7 @@ func TestREADMEProgram(t *testing.T) {
 	server := startServer(t, redisproc.Options{})
 	replace("127.0.0.1:6379", server.Addr())
 	// Allow for a busy machine, but not for a quarantine.
-	replace("AfterFunc(time.Second", "AfterFunc(5*time.Second")
+	replace("WithMaxWait(time.Second", "WithMaxWait(5*time.Second")
 	onServer := func(command ...any) func() { return func() { server.do(t, command...) } }
 	tests := []struct {
 		setUp          func()
@@ -233,7 +233,7 @@ func TestREADMEProgram(t *testing.T) {
 		wantLogs       []string // other text that the output must contain
 	}{
 		{want: "done\n"},
-		{inside: `if wait.Stop() { log.Fatal("the limit applies to the work") }`, want: "done\n"},
+		{inside: `if _, ok := ctx.Deadline(); ok { log.Fatal("the limit applies to the work") }`, want: "done\n"},
 		{inside: `return errors.New("sold out")`, want: "work failed"},
 		{inside: `cancel(nil)`, want: "work failed"},
 		{inside: `_, err := locker.TryAcquire(ctx, "stock:42"); return err`, want: "work failed"},
@@ -242,14 +242,14 @@ func TestREADMEProgram(t *testing.T) {
 		{before: `cancel(nil)`, want: "not started: canceled"},
 		{
 			setUp: onServer("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
-			wantLogs: []string{"failed (work started: true): redlock: release", "; function returned: context canceled"},
+			wantLogs: []string{"redlock: release", "; function returned: context canceled"},
 		},
-		{setUp: onServer("set", "lock:stock:42", "other"), want: "not started: lock is held", wantLogs: []string{"gave up waiting"}},
+		{setUp: onServer("set", "lock:stock:42", "other"), want: "not started: lock is held", wantLogs: []string{"gave up after 5s"}},
 		{
 			setUp: func() { server.Kill() }, want: "not started: too few nodes",
 			wantLogs: []string{
 				"problem: " + server.Addr() + " does not answer", // from checkNodes
-				"failed (work started: false)",
+				"gave up after 5s",
 			},
 		},
 	}
@@ -258,10 +258,11 @@ func TestREADMEProgram(t *testing.T) {
 		before += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.before)
 		inside += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.inside)
 	}
-	const check = "if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
-	replace(`"log"`, `"log"; "os"`)
-	replace("err = locker.Do(", check+before+"err = locker.Do(")
-	replace("return ctx.Err()", inside+"return ctx.Err()")
+	const check = "ctx, cancel := context.WithCancelCause(ctx); defer cancel(nil)\n" +
+		"if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
+	replace(`"log"`, `"errors"; "log"; "os"`)
+	replace("err = locker.With", check+before+"err = locker.With")
+	replace("return nil", inside+"return ctx.Err()")
 	replace("\n}\n", "\nlog.Print(`outcome: `, outcome(err))\n}\n") // at the end of main
 	program += goSnippet(t, "../docs/recipes.md", "func checkNodes(")
 	program += goSnippet(t, "../docs/recipes.md", "func outcome(")
