@@ -8,22 +8,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// guideCommand returns the redlock command in a section of docs/production.md.
-func guideCommand(t *testing.T, heading string) string {
+// guideCommand returns the redlock command in docs/production.md. The page's REDLOCK_PREFIX
+// becomes a flag, because parallel tests cannot set the environment.
+func guideCommand(t *testing.T) string {
 	page, err := os.ReadFile("../../docs/production.md")
 	must(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	args := regexp.MustCompile(`(?m)^redlock (.*)`).FindAllStringSubmatch(section, -1)
+	args := regexp.MustCompile(`(?m)^export REDLOCK_PREFIX=(\S+) .*\nredlock (.*)`).FindAllSubmatch(page, -1)
 	if len(args) != 1 {
-		t.Fatalf("section %q has the commands %q, want only doctor", heading, args)
+		t.Fatalf("the page has the commands %q, want only doctor", args)
 	}
-	return args[0][1]
+	return fmt.Sprintf("%s -prefix %s", args[0][2], args[0][1])
 }
 
 // The user starts a client without preparing the servers. No message suggests a way around the wait.
@@ -32,20 +33,30 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 	s := startServer(ctx, t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(10)})
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: 15 * time.Second, Args: partialCoverage})
-	clusterClient := c.newClient()
-	t.Cleanup(func() { clusterClient.Close() })
+	sentinelClient, clusterClient := g.newClient(), c.newClient()
+	t.Cleanup(func() { sentinelClient.Close(); clusterClient.Close() })
 	three := startServer(ctx, t).Addr() + "," + startServer(ctx, t).Addr() + "," + startServer(ctx, t).Addr()
 
 	type setup struct {
-		url   string
-		nodes []redlock.Node
+		url    string
+		client redis.UniversalClient // nil for Dial
+		nodes  int
 	}
 	subtests(t, map[string]setup{
-		"One Redis":                     {s.Addr(), []redlock.Node{redlock.FromClient(connect(t, s))}},
-		"Sentinel or a managed primary": {g.url(), []redlock.Node{fromClient(t, g.newClient())}},
-		"Cluster":                       {c.url() + "&shards=3", redlock.FromShards(clusterClient)},
-		"Three nodes":                   {three, parseNodes(t, three)},
-	}, func(t *testing.T, heading string, d setup) {
+		"One Redis":                     {s.Addr(), connect(t, s), 1},
+		"Sentinel or a managed primary": {g.url(), sentinelClient, 1},
+		"Cluster":                       {c.url() + "&shards=3", clusterClient, 3},
+		"Three nodes":                   {three, nil, 3},
+	}, func(t *testing.T, _ string, d setup) {
+		open := func(cfg redlock.Config) *redlock.Locker {
+			if d.client == nil {
+				return newLocker(t, cfg, parseNodes(t, d.url)...)
+			}
+			l, err := redlock.Open(d.client, cfg)
+			must(t, err)
+			t.Cleanup(func() { closeLocker(l) })
+			return l
+		}
 		check := func(command string, status int, want string) {
 			t.Helper()
 			text := commands.Check(t, status, want, append(strings.Fields(command), "-node-timeout", "2s", "-nodes", d.url)...)
@@ -53,20 +64,20 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 				t.Errorf("%s mentions -unused: %s", command, text)
 			}
 		}
-		doctor := guideCommand(t, heading)
+		doctor := guideCommand(t)
 		cfg := redlock.Config{BestEffort: true, KeyPrefix: "lock:", NodeTimeout: patientConfig().NodeTimeout}
 		check(strings.Replace(doctor, "-strict", "-best-effort", 1), cli.ExitOK, "verdict: fine")
-		must(t, newLocker(t, cfg, d.nodes...).TryDo(ctx, "k", doNothing))
+		must(t, open(cfg).TryDo(ctx, "k", doNothing))
 
 		check(doctor, cli.ExitProblems, `"lock:", start one; the quarantine ends by itself 32s later`)
 		cfg.BestEffort, cfg.Strict = false, true
-		l := newLocker(t, cfg, d.nodes...)
+		l := open(cfg)
 		err := l.TryDo(ctx, "k", doNothing)
 		wantText(t, err, "quarantined for", "this ends by itself")
 		if strings.Contains(fmt.Sprint(err), "init") {
 			t.Errorf("the error mentions init: %v", err)
 		}
-		waitForVoters(ctx, t, l, len(d.nodes))
+		waitForVoters(ctx, t, l, d.nodes)
 		lockOnce(ctx, t, l)
 		check(doctor, cli.ExitOK, "verdict: fine")
 	})

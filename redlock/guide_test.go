@@ -1,0 +1,98 @@
+package redlock
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+)
+
+// guideMain serves one request with the functions of docs/production.md, and shuts down in the
+// documented order. Its arguments are an address, a password and a mode.
+const guideMain = `package main
+
+import (
+	"context"; "errors"; "fmt"; "log/slog"; "net/http"; "net/http/httptest"; "os"; "time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/tracelog"
+	"github.com/redis/go-redis/v9"
+)
+
+var strict = os.Args[3] == "strict"
+
+func main() {
+	ctx, stop := context.WithCancel(context.Background())
+	client := redis.NewClient(&redis.Options{Addr: os.Args[1], Password: os.Args[2]})
+	locker, err := openLocker(ctx, client)
+	if err != nil {
+		panic(err)
+	}
+	work := func(context.Context, *redlock.Lease) error { return nil }
+	leading, done := make(chan struct{}), make(chan error)
+	go func() {
+		done <- runJobs(ctx, locker, work, func(ctx context.Context, _ *redlock.Lease) { close(leading); <-ctx.Done() })
+	}()
+	response := httptest.NewRecorder()
+	handle(locker, work)(response, httptest.NewRequest("POST", "/", nil))
+	fmt.Println("status", response.Code)
+	if response.Code != http.StatusServiceUnavailable {
+		<-leading
+	}
+	stop()
+	fmt.Println("shutdown:", errors.Join(<-done, locker.Close(context.Background()), client.Close()))
+}
+`
+
+func TestProductionGuideService(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	program := guideMain
+	for _, name := range []string{"openLocker", "handle", "runJobs"} {
+		program += goSnippet(t, "../docs/production.md", "func "+name+"(")
+	}
+	program = strings.NewReplacer(
+		"Strict: true", "Strict: strict, BestEffort: !strict",
+		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
+	).Replace(program)
+	binary := filepath.Join(t.TempDir(), "service")
+	if err := os.WriteFile(binary+".go", []byte(program), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("go", "build", "-o", binary, binary+".go").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, test := range []struct {
+		name, mode, password string
+		setUp                []any // a command for the server
+		status               int
+		wantLog              string
+	}{
+		{name: "free", mode: "best-effort", status: 200},
+		{name: "held", mode: "best-effort", setUp: []any{"set", "lock:stock:42", "other"}, status: 409},
+		{name: "wrong password", mode: "best-effort", password: "wrong", setUp: []any{"config", "set", "requirepass", "right"}, status: 503, wantLog: "WRONGPASS"},
+		{name: "first use", mode: "strict", status: 503, wantLog: "WARN no locks yet"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			server := startServer(t, redisproc.Options{})
+			if test.setUp != nil {
+				server.do(t, test.setUp...)
+			}
+			out, err := exec.CommandContext(t.Context(), binary, server.Addr(), test.password, test.mode).CombinedOutput()
+			for _, want := range []string{fmt.Sprint("status ", test.status), test.wantLog, "shutdown: <nil>"} {
+				if err != nil || !strings.Contains(string(out), want) {
+					t.Fatalf("want %q, got error %v and output\n%s", want, err, out)
+				}
+			}
+			t.Logf("%s", out)
+		})
+	}
+}
