@@ -44,12 +44,34 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 func TestRecipesMatchTheirTests(t *testing.T) {
 	page := strings.Join(slices.Concat(lines(t, "../docs/jobs.md"), lines(t, "../docs/servers.md")), "\n")
 	for name, file := range map[string]string{
-		"retryOnce": "redlock/jobs/helpers_test.go", "schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
+		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
 		"doOnBoth": "test/failover/migration_test.go",
 	} {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
 			t.Errorf("%s in the manual differs from its copy in %s", name, file)
+		}
+	}
+}
+
+// A command with another prefix or mode than the manual's programs would not exclude them.
+func TestManualUsesOnePrefixAndMode(t *testing.T) {
+	setsPrefix := regexp.MustCompile(`REDLOCK_PREFIX(=lock:\s|, value: "lock:")`)
+	command := regexp.MustCompile(`redlock,? exec,? (\S+?),? `)
+	for _, page := range []string{"docs/jobs.md", "docs/production.md"} {
+		for i, block := range strings.Split(strings.Join(lines(t, "../"+page), "\n"), "```") {
+			if i%2 == 0 {
+				continue // prose
+			}
+			commands := command.FindAllStringSubmatch(block, -1)
+			if (len(commands) > 0 || strings.Contains(block, "REDLOCK_NODES")) && !setsPrefix.MatchString(block) {
+				t.Errorf("%s: this example does not set REDLOCK_PREFIX to lock:%s", page, block)
+			}
+			for _, match := range commands {
+				if match[1] != "-strict" {
+					t.Errorf("%s: %q does not begin with -strict", page, match[0])
+				}
+			}
 		}
 	}
 }

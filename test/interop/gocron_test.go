@@ -3,18 +3,25 @@ package interop
 import (
 	"context"
 	"errors"
+	"log"
+	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
+
+var _ gocron.Elector = (*jobs.Elector)(nil)
 
 // schedule is the recipe in docs/jobs.md.
 func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Context, *redlock.Lease) error) error {
@@ -23,12 +30,19 @@ func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Cont
 		return err
 	}
 	defer elector.Stop()
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+	logFailure := func(err error) {
+		following := errors.Is(err, jobs.ErrNotLeader) && errors.Is(err, redlock.ErrHeld)
+		if err != nil && !following {
+			slog.Error("scheduler", "err", err) // such as a wrong password
+		}
+	}
+	logFailure(elector.IsLeader(ctx))
+	scheduler, err := gocron.NewScheduler()
 	if err != nil {
 		return err
 	}
 	defer scheduler.Shutdown()
-	task := gocron.NewTask(func() error { return elector.Do(ctx, job) })
+	task := gocron.NewTask(func() { logFailure(elector.Do(ctx, job)) })
 	if _, err := scheduler.NewJob(gocron.DurationJob(time.Minute), task); err != nil {
 		return err
 	}
@@ -106,6 +120,77 @@ func TestGocronJobKeepsLeadershipDuringShutdown(t *testing.T) {
 		}
 		if _, err := other.TryAcquire(t.Context(), "scheduler"); err != nil {
 			t.Errorf("after the shutdown: %v", err)
+		}
+	})
+}
+
+// logLines receives each line of the default logger.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+// startSchedule runs the recipe until the test ends, and returns its log. It replaces the
+// default logger's output, so the test must not be parallel.
+func startSchedule(t *testing.T, locker *redlock.Locker) logLines {
+	logged, previous := make(logLines, 100), log.Writer()
+	log.SetOutput(logged)
+	var host sync.WaitGroup
+	t.Cleanup(func() {
+		host.Wait()
+		log.SetOutput(previous)
+	})
+	host.Go(func() {
+		if err := schedule(t.Context(), locker, func(context.Context, *redlock.Lease) error { return nil }); err != nil {
+			t.Error(err)
+		}
+	})
+	return logged
+}
+
+func TestGocronRecipeLogsWrongPassword(t *testing.T) {
+	redisproc.Require(t)
+	server, err := redisproc.Start(t.Context(), redisproc.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { server.Close() })
+	admin := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	defer admin.Close()
+	if err := admin.ConfigSet(t.Context(), "requirepass", "right").Err(); err != nil {
+		t.Fatal(err)
+	}
+	logged := startSchedule(t, dial(t, []string{"redis://:wrong@" + server.Addr()}, redlock.Config{}))
+	if line := <-logged; !strings.Contains(line, "WRONGPASS") || !strings.Contains(line, server.Addr()) {
+		t.Errorf("logged %q, want the node and WRONGPASS", line)
+	}
+}
+
+func TestGocronRecipeLogsOutageButNotAnotherLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		leader, err := jobs.StartElector(t.Context(), nodes.Locker(t, redlock.Config{}), "scheduler", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer leader.Stop()
+		logged := startSchedule(t, nodes.Locker(t, redlock.Config{}))
+		time.Sleep(150 * time.Second)
+		if len(logged) > 0 {
+			t.Errorf("a follower logged %q", <-logged)
+		}
+		for _, node := range nodes[:2] {
+			node.Down()
+			defer node.Up()
+		}
+		time.Sleep(time.Minute)
+		if len(logged) != 1 {
+			t.Fatalf("logged %d lines during one tick of an outage, want 1", len(logged))
+		}
+		if line := <-logged; !strings.Contains(line, "no quorum") {
+			t.Errorf("logged %q, want no quorum", line)
 		}
 	})
 }
