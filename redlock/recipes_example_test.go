@@ -43,17 +43,6 @@ func outcome(err error) string {
 	return "not started: canceled, closed or invalid"
 }
 
-func doWithMaxWait(ctx context.Context, locker *redlock.Locker, key string, maxWait time.Duration, work func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timeout := time.AfterFunc(maxWait, func() { cancel(context.DeadlineExceeded) })
-	defer timeout.Stop()
-	return locker.Do(ctx, key, func(ctx context.Context, _ *redlock.Lease) error {
-		timeout.Stop()
-		return work(ctx)
-	})
-}
-
 type cache interface {
 	Get(ctx context.Context, key string) (string, bool)
 	Set(ctx context.Context, key, value string)
@@ -64,7 +53,7 @@ func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string
 	if found {
 		return value, nil
 	}
-	err := locker.Do(ctx, "build:"+key, func(ctx context.Context, _ *redlock.Lease) (err error) {
+	err := locker.WithMaxWait(5*time.Second).Do(ctx, "build:"+key, func(ctx context.Context, _ *redlock.Lease) (err error) {
 		if value, found = c.Get(ctx, key); found { // another process built it meanwhile
 			return nil
 		}

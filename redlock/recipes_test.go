@@ -98,27 +98,24 @@ func TestCacheRecipeBuildsValueOnce(t *testing.T) {
 	})
 }
 
-func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
+func TestCacheRecipeLimitsOnlyTheWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
-		work := func(ctx context.Context) error {
+		var c memory
+		build := func(ctx context.Context) (string, error) {
 			time.Sleep(time.Minute)
-			return ctx.Err()
+			return "news", ctx.Err()
 		}
-		done := make(chan error)
-		go func() { done <- doWithMaxWait(t.Context(), locker, "k", time.Second, work) }()
+		var builder sync.WaitGroup
+		defer builder.Wait()
+		builder.Go(func() {
+			if _, err := getOrBuild(t.Context(), locker, &c, "k", build); err != nil {
+				t.Error(err)
+			}
+		})
 		synctest.Wait()
-		began := time.Now()
-		if err := doWithMaxWait(t.Context(), locker, "k", time.Second, work); !errors.Is(err, redlock.ErrHeld) || time.Since(began) != time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
-		}
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-		ended, end := context.WithCancel(t.Context())
-		time.AfterFunc(time.Second, end)
-		if err := doWithMaxWait(ended, locker, "k", time.Second, work); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, want context.Canceled", err)
+		if _, err := getOrBuild(t.Context(), locker, &c, "k", build); !errors.Is(err, redlock.ErrHeld) || redlock.Ran(err) {
+			t.Errorf("got %v, want ErrHeld without a second build", err)
 		}
 	})
 }

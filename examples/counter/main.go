@@ -35,7 +35,7 @@ func main() {
 func run(ctx context.Context, addr string) error {
 	client := redis.NewClient(&redis.Options{Addr: addr})
 	defer client.Close()
-	locker, err := redlock.New([]redlock.Node{redlock.FromClient(client)}, redlock.Config{BestEffort: true, KeyPrefix: "example:lock:"})
+	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
 	if err != nil {
 		return err
 	}
@@ -52,10 +52,8 @@ func run(ctx context.Context, addr string) error {
 		return client.Set(ctx, "example:counter", value, 0).Err()
 	}
 	for range 100 {
-		ctx, cancel := context.WithTimeout(ctx, 15*time.Second) // outlasts the lock of a crashed copy
-		err := locker.Do(ctx, "counter", increment)
-		cancel()
-		if err != nil {
+		// The wait outlasts the lock of a crashed copy.
+		if err := locker.WithMaxWait(15*time.Second).Do(ctx, "example:counter", increment); err != nil {
 			return err
 		}
 	}
