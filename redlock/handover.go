@@ -210,7 +210,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 		// key.
 		return failedResult(fmt.Errorf("%w: the lease with this token has already ended in this process", ErrLost))
 	}
-	return l.registerLease(get(ctx, key, token, known))
+	return l.registerLease(get(callerContext(ctx), key, token, known)) // an interruption can forfeit the lock
 }
 
 // inheritedLease returns the lease won by r, a round of TakeOver or Resume, or

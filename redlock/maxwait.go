@@ -16,8 +16,9 @@ const (
 )
 
 // WithMaxWait returns a Locker whose calls give up if they have not got a lock after d,
-// even while Redis hangs. The limit never affects the lease or the work. If d is not
-// positive, calls make one try, as [Locker.TryAcquire] does.
+// even while Redis hangs. The limit never affects the lease or the work, so it does not
+// interrupt a [Locker.TakeOver] that has been sent. If d is not positive, calls make one
+// try, as [Locker.TryAcquire] does.
 //
 // When the limit ends a call, [Ran] reports false, and the error wraps [ErrHeld] or
 // [ErrNoQuorum], but no context's error. The result shares all other state with l, and is
@@ -42,6 +43,7 @@ type waitContext struct {
 	context.Context
 	caller context.Context
 	limit  time.Duration
+	end    time.Time
 }
 
 // Err asks the caller's context first, because that of a lease detects its expiry only then.
@@ -57,8 +59,27 @@ func (l *Locker) limitWait(ctx context.Context) (wait context.Context, stop cont
 	if l.maxWait <= 0 {
 		return ctx, func() {}
 	}
-	limited, stop := context.WithTimeout(ctx, l.maxWait)
-	return &waitContext{limited, ctx, l.maxWait}, stop
+	end := time.Now().Add(l.maxWait)
+	limited, stop := context.WithDeadline(ctx, end)
+	return &waitContext{limited, ctx, l.maxWait, end}, stop
+}
+
+// cleanupGrace is how long a call that has reached its wait limit still waits for the release
+// of the keys that it got on the way. Releases that take longer continue without it.
+const cleanupGrace = 100 * time.Millisecond
+
+// limitCleanup returns the context in which a call with ctx awaits such releases. It ignores
+// the caller's cancellation, as Lease.Release does. The caller must call stop.
+func limitCleanup(ctx context.Context) (cleanup context.Context, stop context.CancelFunc) {
+	wait, ok := ctx.(*waitContext)
+	if !ok {
+		return context.Background(), func() {}
+	}
+	end := wait.end
+	if now := time.Now(); now.After(end) {
+		end = now
+	}
+	return context.WithDeadline(context.Background(), end.Add(cleanupGrace))
 }
 
 // callerContext undoes limitWait.
@@ -94,7 +115,7 @@ func (l *Locker) explainInterruption(e *AttemptError, now clock.Instant) {
 		return
 	}
 	// The latest finished attempt can be old, if short limits have interrupted all later ones.
-	standing, outage := l.standing(now, true)
+	standing, outage := l.standing(now)
 	switch {
 	case e.Local && l.queue.IsHeld(e.Key, now):
 	case outage:

@@ -106,10 +106,6 @@ func TestMaxWaitNamesTheOutage(t *testing.T) {
 			_, err := l.TryAcquire(ctx, "k")
 			return err
 		},
-		"TakeOver": func(ctx context.Context, l *Locker, _ func(context.Context) error) error {
-			_, err := l.TakeOver(ctx, "k", string(newToken()))
-			return err
-		},
 	}
 	for name, do := range waitingWays {
 		ways[name] = do
@@ -144,6 +140,40 @@ func TestMaxWaitNamesTheOutage(t *testing.T) {
 			})
 		}
 	}
+}
+
+// DoAll and DoSlot have other keys to release when they give up.
+func TestMaxWaitIsNotOverrunByReleases(t *testing.T) {
+	for name, do := range waitingWays {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(1)
+			blockWays(t, newLocker(t, nodes, Config{Fair: true}))
+			l, start := newLocker(t, nodes, Config{Fair: true}), time.Now()
+			time.AfterFunc(200*time.Millisecond, func() { time.AfterFunc(2*time.Second, mem[0].Stop()) })
+			if err := do(t.Context(), l.WithMaxWait(time.Second), noWork); Ran(err) || time.Since(start) > time.Second+cleanupGrace {
+				t.Errorf("%s: got %v after %v, want a failure at the limit", name, err, time.Since(start))
+			}
+			time.Sleep(time.Until(start.Add(2300 * time.Millisecond)))
+			if mem[0].Holder("a") != "" || mem[0].Holder("k:gate") != "" {
+				t.Errorf("%s left keys behind: %q", name, mem[0].Keys())
+			}
+		})
+	}
+}
+
+func TestMaxWaitDoesNotForfeitHandedOverLock(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{})
+		token, err := blockWays(t, l)["k"].HandOver()
+		if err != nil {
+			t.Fatal(err)
+		}
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
+		if _, err := l.WithMaxWait(time.Millisecond).TakeOver(t.Context(), "k", token); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestMaxWaitDoesNotLimitWork(t *testing.T) {

@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// MaxKeys is the most distinct keys that one call can acquire.
+// MaxKeys is the most distinct keys that one call can acquire. Each is renewed three times
+// per TTL, so a large set needs a TTL several times as long as acquiring it takes.
 const MaxKeys = 50_000
 
 // Leases maps keys that were acquired together to their leases, which are renewed
@@ -107,9 +108,9 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 		}
 	}
 	s := &keySet{locker: l, keys: keys, window: batchSize}
-	defer s.releaseFrom(ctx, 0) // also if a hook or Config.Backoff panics
 	wait, stop := l.limitWait(ctx)
 	defer stop()
+	defer s.releaseFrom(wait, 0) // also if a hook or Config.Backoff panics
 	if failure := acquire(s, wait); failure != nil {
 		return nil, l.reportFailure(ctx, failure)
 	}
@@ -253,7 +254,7 @@ func (s *keySet) firstEnded() int {
 func (s *keySet) releaseFrom(ctx context.Context, i int) {
 	surplus := slices.DeleteFunc(s.held[i:], (*Lease).isZero)
 	s.held = s.held[:i]
-	releaseAll(callerContext(ctx), surplus)
+	releaseAll(ctx, surplus)
 }
 
 func releaseAll(ctx context.Context, leases []*Lease) error {

@@ -69,7 +69,7 @@ type Persistence = node.Persistence
 // Deprecated: Use [node.ClockFacts].
 type ClockFacts = node.ClockFacts
 
-// A QuarantineError, in [Vote.Err], reports that a node does not vote yet because it may
+// A QuarantineError in [Vote.Err] reports that a node does not vote yet because it may
 // have lost keys.
 type QuarantineError = node.QuarantineError
 

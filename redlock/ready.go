@@ -17,14 +17,14 @@ const readyInterval = 10 * time.Millisecond
 // is done first, the error wraps [ErrNoQuorum] and ctx's error, and gives each node's reason.
 // After Close, it wraps ErrClosed.
 //
-// Ready sends nothing, so it notices a hung server only if other calls have. It ignores
-// [Locker.WithMaxWait]. Do not use it as a readiness probe: a quarantine would take all
-// instances of a service out at once.
+// Ready sends nothing, so it notices a hung server only while other calls wait for it, and
+// never one that rejects writes, as for lack of memory. It ignores [Locker.WithMaxWait]. Do
+// not use it as a readiness probe: a quarantine would take all instances out at once.
 func (l *Locker) Ready(ctx context.Context) error {
 	begun := l.clock.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, readyInterval) {
 		now := l.clock.Now()
-		votes, outage := l.standing(now, false)
+		votes, outage := l.standing(now)
 		err := &AttemptError{Op: "ready", Elapsed: now.Lower(begun)}
 		switch {
 		case l.isClosing():
@@ -50,13 +50,13 @@ func (l *Locker) Ready(ctx context.Context) error {
 const minHang = 500 * time.Millisecond
 
 // standing returns a vote for each node that says why it cannot vote now, if it cannot, and
-// reports whether too few can. With prompt, a node that owes a reply for long cannot either.
-func (l *Locker) standing(now clock.Instant, prompt bool) (votes []Vote, outage bool) {
+// reports whether too few can. A node that has owed a reply for long cannot.
+func (l *Locker) standing(now clock.Instant) (votes []Vote, outage bool) {
 	timeout, _ := l.cfg.nodeTimeout(l.ttl) // not the longer default of one node, which outlasts most waits
 	votes, voters := make([]Vote, l.nodes.Len()), 0
 	for i := range votes {
 		v := Vote{Node: l.nodes.Node(i).String(), Vote: quorum.Unsent}
-		if v.Err = l.nodes.Disconnection(i); v.Err == nil {
+		if v.Err = l.nodes.Disconnection(i, now); v.Err == nil {
 			v.Err = l.nodes.CannotVote(i, now)
 		}
 		switch {
@@ -64,7 +64,7 @@ func (l *Locker) standing(now clock.Instant, prompt bool) (votes []Vote, outage 
 			if why, ok := v.Err.(*QuarantineError); ok {
 				v.Quarantined = why.For
 			}
-		case prompt && l.nodes.Silence(i, now) >= max(timeout, minHang):
+		case l.nodes.Silence(i, now) >= max(timeout, minHang):
 			v.Vote, v.Err = quorum.Unknown, round.ErrSilent
 		default:
 			v.Err = round.ErrNotAwaited
@@ -78,7 +78,7 @@ func (l *Locker) standing(now clock.Instant, prompt bool) (votes []Vote, outage 
 // obstacles returns the votes for a call that was interrupted before any attempt of its own,
 // or nil if no node was in its way.
 func (l *Locker) obstacles(now clock.Instant) []Vote {
-	votes, _ := l.standing(now, false)
+	votes, _ := l.standing(now)
 	for i := range votes {
 		if votes[i].Err == round.ErrNotAwaited && l.nodes.Silence(i, now) > 0 {
 			votes[i].Vote, votes[i].Err = quorum.Unknown, round.ErrSilent

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 )
 
-// mustBeReady waits until l, a Locker for real servers, has a quorum.
+// mustBeReady waits until l has a quorum.
 func mustBeReady(t *testing.T, l *Locker) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
@@ -77,6 +77,21 @@ func TestReadyReturnsWhenQuarantineEnds(t *testing.T) {
 		}
 		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
 			t.Errorf("after Ready: %v", err)
+		}
+	})
+}
+
+func TestReadyNoticesHangThatOtherCallsHaveMet(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{})
+		mustBeReady(t, l)
+		defer mem[0].Stop()()
+		l.WithMaxWait(time.Second).Acquire(t.Context(), "k")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := l.Ready(ctx); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "n1: timeout") {
+			t.Errorf("got %v, want ErrNoQuorum with a timeout", err)
 		}
 	})
 }

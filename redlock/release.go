@@ -69,17 +69,17 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
 	}
 	if now := l.locker.clock.Now(); !l.mayBeResumedElsewhere(now) {
-		err = l.deleteKey(now, p.lost)
+		err = l.deleteKey(ctx, now, p.lost)
 	} else if l.endTurn(now, true); p.lost != nil {
 		err = l.opError("release", p.start, nil, p.lost)
 	}
-	l.traceRelease(ctx, p.start, p.left, err)
+	l.traceRelease(callerContext(ctx), p.start, p.left, err)
 	return err
 }
 
 // deleteKey sends the release to the nodes and waits for the outcome. lost is
 // why the lease was lost, or nil.
-func (l *Lease) deleteKey(start clock.Instant, lost error) error {
+func (l *Lease) deleteKey(ctx context.Context, start clock.Instant, lost error) error {
 	r := l.locker.nodes.Start(round.Spec{
 		Op: l.claim.Op(OpRelease, 0), Claim: l.claim,
 		Start: start, Timeout: l.locker.nodeTimeout, Uninterrupted: true,
@@ -87,7 +87,9 @@ func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	// The next waiter in this process can start now, because each node receives
 	// its acquire after this release.
 	freed := l.endTurn(start, false)
-	outcome, votes := r.Wait(context.Background())
+	cleanup, stop := limitCleanup(ctx)
+	defer stop()
+	outcome, votes := r.Wait(cleanup)
 	if !freed {
 		l.endTurn(l.locker.clock.Now(), true)
 	}

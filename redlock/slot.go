@@ -133,7 +133,11 @@ func (s *semaphore) wait(ctx context.Context) result {
 		return slotResult{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}
 	}
 	for {
-		switch g := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp); {
+		g, served := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp)
+		if served != nil {
+			awaitFinder(ctx, served)
+		}
+		switch {
 		case g.panicked != nil:
 			panic(g.panicked)
 		case g.err != nil:
@@ -141,8 +145,18 @@ func (s *semaphore) wait(ctx context.Context) result {
 		case g.lease.adopt(callerContext(ctx)):
 			return result{lease: g.lease}
 		default:
-			g.lease.Release(callerContext(ctx)) // it ended while the gate was being released
+			g.lease.Release(ctx) // it ended while the gate was being released
 		}
+	}
+}
+
+// awaitFinder lets the last call of a line wait until its slotFinder has released the gate.
+func awaitFinder(ctx context.Context, served <-chan struct{}) {
+	cleanup, stop := limitCleanup(ctx)
+	defer stop()
+	select {
+	case <-served:
+	case <-cleanup.Done():
 	}
 }
 

@@ -25,26 +25,24 @@ func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stder
 	lockaccess.To(locker).Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
 
-	first := s.do(ctx, locker.WithMaxWait(0), fn)
-	if !s.mayRetry(first) || ctx.Err() != nil || left() <= 0 {
-		return first
+	err := s.do(ctx, locker.WithMaxWait(0), fn)
+	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
+		return err
 	}
 	if s.wait == unlimited { // wrong addresses would otherwise never be reported
-		s.report(stderr, isTerminal(stderr) || !errors.Is(first, redlock.ErrHeld), "waiting: %s", message(first))
+		s.report(stderr, isTerminal(stderr) || !errors.Is(err, redlock.ErrHeld), "waiting: %s", message(err))
 	} else {
-		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(first))
+		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
 	}
-	err := s.do(ctx, locker.WithMaxWait(s.wait), fn)
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
-	for n := 0; s.mayRetry(err) && errors.Is(err, jobs.ErrSkipped) && left() > 0; n++ {
-		clock.Sleep(ctx, clock.System{}, min(backoff(n), left())) // the next call reports a cancellation
-		err = s.do(ctx, locker.WithMaxWait(left()), fn)
+	for n := 0; left() > 0 && ctx.Err() == nil; n++ {
+		if err = s.do(ctx, locker.WithMaxWait(left()), fn); !s.mayRetry(err) {
+			return err
+		}
+		clock.Sleep(ctx, clock.System{}, min(backoff(n), left()))
 	}
-	if s.mayRetry(err) && errors.Is(first, redlock.ErrHeld) && errors.Is(err, redlock.ErrNoQuorum) {
-		// The limit may have been shorter than a round trip, which is no outage.
-		return s.do(ctx, locker.WithMaxWait(0), fn)
-	}
-	return err
+	// The lock may have become free during the last pause.
+	return s.do(ctx, locker.WithMaxWait(0), fn)
 }
 
 // do calls fn under the lock, after waiting for as long as locker allows.

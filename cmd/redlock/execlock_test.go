@@ -65,6 +65,16 @@ func TestExecWaitsForEarlierTicksRun(t *testing.T) {
 	}
 }
 
+func TestExecGetsLockThatIsFreedAtEndOfWait(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, mine, _, lease := heldKey(t)
+		time.AfterFunc(time.Minute-time.Microsecond, func() { lease.Release(t.Context()) })
+		if err := (execSettings{key: "k", wait: time.Minute}).acquire(t.Context(), mine, io.Discard, succeed); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestExecReportsHolderIfWaitEndsDuringRoundTrip(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		node, mine, _, _ := heldKey(t)

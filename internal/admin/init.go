@@ -174,7 +174,7 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 func (s initSettings) explainExclusions(r *redlock.Report, err error) error {
 	// Rewrite the library's advice for users of the command.
 	flagNames := strings.NewReplacer(
-		" or FromShards", "", "Config.KeyPrefix", s.prefix().Setting(),
+		", or a cluster client with Open or FromShards", "", "Config.KeyPrefix", s.prefix().Setting(),
 		"(-best-effort) instead", "(-best-effort) instead: the clients then have no marker",
 	)
 	var reasons []string

@@ -3,6 +3,7 @@ package jobcall
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -21,6 +22,7 @@ type Call struct {
 	mu        sync.Mutex    // guards the fields below
 	open      clock.Instant // when a majority last showed that the tick had not run; at first Begun
 	abandoned []string
+	locks     map[string]string // see AbandonLock
 }
 
 // New returns a Call that begins now.
@@ -58,4 +60,22 @@ func (c *Call) Abandoned() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.abandoned)
+}
+
+// AbandonLock notes the token of a lock on key under which the job has not run and never
+// will. Its release may fail, and a retry must not take it for another call's.
+func (c *Call) AbandonLock(key, token string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.locks == nil {
+		c.locks = make(map[string]string)
+	}
+	c.locks[key] = token
+}
+
+// AbandonedLocks returns the token that was last passed to AbandonLock with each key.
+func (c *Call) AbandonedLocks() map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.locks)
 }

@@ -66,7 +66,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "13", []string{"problem n2: is a replica"}},
 		"unknown role":   {func(a []Answer, _ *Rules) { a[1].Facts.Role = "" }, "123", nil},
 		"cluster of one": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 1 }, "123", nil},
-		"cluster of six": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 6 }, "13", []string{"problem n2: is one of 6 nodes of a cluster: use a redis+cluster:// URL with shards=3 or FromShards"}},
+		"cluster of six": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 6 }, "13", []string{"problem n2: is one of 6 nodes of a cluster: use a redis+cluster:// URL with shards=3, or a cluster client with Open or FromShards"}},
 		"unknown cluster size": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster = true }, "13", []string{
 			"problem n2: is in cluster mode but does not report the cluster size: ACL SETUSER … +cluster|info",
 		}},

@@ -14,7 +14,7 @@ import (
 // unless a run has succeeded within the last period or since this call began. A waiting host
 // thus takes over if a run fails or its host crashes, and a call at startup makes up for a
 // missed run. Ensure also waits through outages, until ctx is done or the limit of
-// [redlock.Locker.WithMaxWait] is reached.
+// [redlock.Locker.WithMaxWait] is reached. As with [Once], a node that hangs can delay that.
 //
 // A run succeeds if fn returns nil before its lease is known to be lost, so it must return an
 // error if it stops early. Ensure then asks the nodes whether the lock was freed; a run for which

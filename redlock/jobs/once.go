@@ -36,6 +36,9 @@ import (
 // to end. Keep the limit below the period minus the hold. It returns ErrTooSlow if it can no
 // longer tell whether the tick has run, as after 57 minutes without a quorum.
 //
+// The limit does not interrupt an attempt that has found a quorum, because other hosts may
+// have left the tick to it. Each of its steps can take Config.NodeTimeout if a node hangs.
+//
 // A call that follows a failure with the same Locker, sooner than both hold and ten minutes,
 // counts as a retry that began with the failed call.
 func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
@@ -76,7 +79,10 @@ func (j *job) tryTick(ctx, wait context.Context) error {
 	// Otherwise a late host could hold the lock, just to find its tick taken, when the next
 	// tick needs it.
 	if _, err := j.checkTick(wait); err != nil {
-		return j.checkQuarantinedClaim(ctx, err)
+		return j.checkQuarantinedClaim(wait, err)
+	}
+	for key, token := range j.call.AbandonedLocks() {
+		j.access.Discard(key, token)
 	}
 	claim, err := j.claimTick(ctx)
 	if err != nil {
@@ -90,6 +96,8 @@ func (j *job) tryTick(ctx, wait context.Context) error {
 			return err
 		}
 		if err = j.recordStart(ctx, lease); err != nil {
+			j.call.AbandonLock(j.key, string(lease.Token()))
+			j.call.AbandonLock(claim.Key(), token)
 			j.access.Discard(claim.Key(), token)
 		}
 		return err
@@ -97,6 +105,7 @@ func (j *job) tryTick(ctx, wait context.Context) error {
 	if locked {
 		return err
 	}
+	j.call.AbandonLock(claim.Key(), string(claim.Token()))
 	claim.Release(ctx) // let a later host run this tick; on failure, the key expires
 	if errors.Is(err, redlock.ErrHeld) && ctx.Err() == nil {
 		return fmt.Errorf("%w: still running: %w", ErrSkipped, err)

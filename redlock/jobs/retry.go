@@ -29,6 +29,8 @@ func (j *job) tryThroughOutages(ctx context.Context, try tryFunc, pause func(n i
 			if outage == nil {
 				return err
 			}
+		case wait.Err() != nil && outage != nil && !isAcquireError(err):
+			// The limit has cut a reading short, which says less than the previous failure.
 		case wait.Err() != nil && errors.Is(err, redlock.ErrNoQuorum):
 			return err
 		default:
@@ -42,4 +44,9 @@ func (j *job) tryThroughOutages(ctx context.Context, try tryFunc, pause func(n i
 			return fmt.Errorf("jobs: %w: %w%.0w", err, outage, redlock.ErrNoQuorum)
 		}
 	}
+}
+
+func isAcquireError(err error) bool {
+	failure, ok := errors.AsType[*redlock.AttemptError](err)
+	return ok && failure.Op == "acquire"
 }

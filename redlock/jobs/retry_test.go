@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -55,6 +57,37 @@ func TestJobsGiveUpAtLimit(t *testing.T) {
 			if time.Since(start) != time.Second || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v after %v, want %q after 1s, and no context's error", err, time.Since(start), want)
 			}
+		})
+	}
+}
+
+func TestJobsReportCauseRatherThanInterruptedReading(t *testing.T) {
+	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
+		c := newCluster(1)
+		h := c.host(t, redlock.Config{Backoff: func(int) time.Duration { return time.Millisecond }})
+		c[0].Set(func(b *nodetest.Behaviour) { b.Fail, b.Lag = errors.New("OOM"), 600*time.Millisecond })
+		err := run(h.WithMaxWait(time.Second), succeed)
+		if wantResult(t, err, "outage"); !strings.Contains(err.Error(), "OOM") {
+			t.Errorf("got %v, want the node's error", err)
+		}
+	})
+}
+
+func TestOnceRetryRunsTickDespiteItsOwnLocks(t *testing.T) {
+	// The outage begins as soon as the call has the claim, or the job's lock too.
+	for _, key := range []string{"job" + keyname.JobHold, "job"} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newCluster(1)
+			var outage sync.Once
+			h := c.host(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
+				if e.Key == key && e.Err == nil {
+					outage.Do(func() {
+						c[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("LOADING") })
+						time.AfterFunc(3*time.Second, func() { c[0].Set(func(b *nodetest.Behaviour) { b.Fail = nil }) })
+					})
+				}
+			}}})
+			wantOutcome(t, h.WithMaxWait(30*time.Second), "ran")
 		})
 	}
 }

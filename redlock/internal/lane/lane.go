@@ -21,6 +21,7 @@ package lane
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -209,15 +210,13 @@ func (l *Lane) Standing(now clock.Instant) error {
 	return l.rejectReason(now)
 }
 
-var errConnecting = errors.New("still connecting")
-
 // Disconnection returns the reason why the lane has no connection, or nil. Unlike Standing,
 // it does so while calls are queued for the next one.
-func (l *Lane) Disconnection() error {
+func (l *Lane) Disconnection(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state == connecting {
-		return errConnecting
+		return fmt.Errorf("still connecting, with no reply for %v", node.Rounded(now.Lower(l.born)))
 	}
 	return l.reason
 }

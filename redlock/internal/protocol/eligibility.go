@@ -113,7 +113,7 @@ func EvictionFix(p node.Peer) string {
 
 // ClusterFix explains how to use a cluster as a node.
 func ClusterFix(r Rules) string {
-	const shards = "use a redis+cluster:// URL with shards=3 or FromShards"
+	const shards = "use a redis+cluster:// URL with shards=3, or a cluster client with Open or FromShards"
 	if r.Strict || r.BestEffort {
 		return shards
 	}

@@ -73,7 +73,7 @@ func (n *Nodes) CannotVote(i int, now clock.Instant) error {
 func (n *Nodes) WasMet(i int) bool { return n.lanes[i].WasMet() }
 
 // Disconnection returns the reason why there is no connection to node i, or nil.
-func (n *Nodes) Disconnection(i int) error { return n.lanes[i].Disconnection() }
+func (n *Nodes) Disconnection(i int, now clock.Instant) error { return n.lanes[i].Disconnection(now) }
 
 // Silence returns how long node i has owed a connection or a reply, or zero.
 func (n *Nodes) Silence(i int, now clock.Instant) time.Duration { return n.lanes[i].Silence(now) }

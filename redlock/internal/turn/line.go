@@ -34,8 +34,8 @@ type Server[V any] func(ctx context.Context, line *Line[V])
 //
 // If ctx is done or stop is closed first, Wait returns the result of giveUp instead. It
 // calls that with the value of [Line.Explain], while the server is still running. A caller
-// that thereby ends the line also waits for the server to return.
-func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, start func(func() error), serve Server[V], giveUp func(V) V) V {
+// that thereby ends the line also gets served, which is closed when the server has returned.
+func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, start func(func() error), serve Server[V], giveUp func(V) V) (v V, served <-chan struct{}) {
 	value := make(chan V, 1)
 	s.mu.Lock()
 	line := s.lines[key]
@@ -46,25 +46,25 @@ func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, sta
 	s.mu.Unlock()
 	select {
 	case v := <-value:
-		return v
+		return v, nil
 	case <-ctx.Done():
 	case <-stop:
 	}
 	s.mu.Lock()
-	v := line.reason
+	v = line.reason
 	s.mu.Unlock()
 	v = giveUp(v)
 	s.mu.Lock()
 	if len(value) > 0 {
 		s.mu.Unlock()
-		return <-value
+		return <-value, nil
 	}
 	last := line.remove(me)
 	s.mu.Unlock()
 	if last {
-		<-line.served
+		return v, line.served
 	}
-	return v
+	return v, nil
 }
 
 // newLine starts the line of key. s.mu must be held.
