@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -31,7 +31,7 @@ func TestHandlerTellsFailuresApart(t *testing.T) {
 		{name: "long name", report: strings.Repeat("x", 1<<17), want: http.StatusBadRequest},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(1)
 				if tt.down {
 					nodes[0].Down()
@@ -56,7 +56,7 @@ func TestHandlerTellsFailuresApart(t *testing.T) {
 }
 
 func TestScheduleRunsEachMinuteOnceThroughOutageAndShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		start := time.Now() // a full minute
 		sleepUntil := func(d time.Duration) { time.Sleep(time.Until(start.Add(d))) }
 		finished := make(chan time.Duration, 10) // the start of each run, to 5 s
