@@ -103,7 +103,8 @@ func TestJobsRunAlthoughHungMinorityUsesUpLimit(t *testing.T) {
 	})
 }
 
-// The slow node has the only copy of the record.
+// The slow node has the only copy of the record. A call that missed it would still skip the
+// job, but only after taking its locks from the next tick.
 func TestLimitDoesNotCutReadingShort(t *testing.T) {
 	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
 		c := newCluster(3)
@@ -113,7 +114,10 @@ func TestLimitDoesNotCutReadingShort(t *testing.T) {
 		c[1].Flush()
 		c[2].Flush()
 		c[0].Set(func(b *nodetest.Behaviour) { b.Late = 200 * time.Millisecond })
-		wantResult(t, run(h.WithMaxWait(100*time.Millisecond), succeed), "skipped")
+		late := c.host(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
+			t.Errorf("the call tried to lock %q: %v", e.Key, e.Err)
+		}}})
+		wantResult(t, run(late.WithMaxWait(100*time.Millisecond), succeed), "skipped")
 	})
 }
 
