@@ -33,8 +33,9 @@ import (
 //     is possible that no host has run this tick.
 //
 // Once makes one attempt or, with [redlock.Locker.WithMaxWait], waits that long for an outage
-// to end. Keep the limit below the period minus the hold. It returns ErrTooSlow if it can no
-// longer tell whether the tick has run, as after 57 minutes without a quorum.
+// to end. The limit, the hold and the spread must add up to less than the period. Once returns
+// ErrTooSlow if it can no longer tell whether the tick has run, as after 57 minutes without a
+// quorum.
 //
 // The limit does not interrupt an attempt that has found a quorum, because other hosts may
 // have left the tick to it. Each of its steps can take Config.NodeTimeout if a node hangs.
