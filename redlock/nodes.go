@@ -185,7 +185,7 @@ func (c *core) laneConfig(i int, name string, nodeTimeout time.Duration) lane.Co
 			}
 			now := c.clock.Now()
 			started := c.voters.NewQuarantine(i, now) // only a new connection starts one
-			noQuorum := started != nil && c.hasLostQuorum(now)
+			noQuorum := started != nil && !c.nodes.CanFormQuorum(now)
 			hooks.submit(func() {
 				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})
 				c.trace.quarantined(name, started, noQuorum)

@@ -89,15 +89,3 @@ func (l *Locker) obstacles(now clock.Instant) []Vote {
 	}
 	return votes
 }
-
-// hasLostQuorum reports whether so many nodes are known to be unable to vote that the others
-// are not a majority. Nodes that have yet to be met do not count as unable.
-func (c *core) hasLostQuorum(now clock.Instant) bool {
-	voters := 0
-	for i := range c.nodes.Len() {
-		if c.nodes.CannotVote(i, now) == nil {
-			voters++
-		}
-	}
-	return voters < quorum.Majority(c.nodes.Len())
-}

@@ -50,13 +50,7 @@ func (r *Round) hasQuorum(outcome quorum.Outcome) bool {
 		return true
 	}
 	// The ballot includes the denials and readings of quarantined nodes.
-	voters, now := 0, r.nodes.clock.Now()
-	for i := range r.calls {
-		if r.nodes.CannotVote(i, now) == nil {
-			voters++
-		}
-	}
-	return voters >= quorum.Majority(len(r.calls))
+	return r.nodes.CanFormQuorum(r.nodes.clock.Now())
 }
 
 // needAbsent tells the lanes of the absent nodes that they are needed. It returns the

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -67,6 +68,18 @@ func (n *Nodes) CannotVote(i int, now clock.Instant) error {
 		return why
 	}
 	return nil
+}
+
+// CanFormQuorum reports whether a majority of the nodes has no reason not to vote. That
+// includes nodes that have yet to be met.
+func (n *Nodes) CanFormQuorum(now clock.Instant) bool {
+	voters := 0
+	for i := range n.lanes {
+		if n.CannotVote(i, now) == nil {
+			voters++
+		}
+	}
+	return voters >= quorum.Majority(len(n.lanes))
 }
 
 // WasMet reports whether the first attempt to connect to node i has finished.
