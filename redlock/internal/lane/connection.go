@@ -63,21 +63,59 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	if l.isDrained() {
 		return nil
 	}
-	conn := l.successor
-	if l.successor = nil; conn == nil {
-		var err error
-		if conn, err = l.Node.Connect(ctx, l.Limit); err != nil {
-			return err
-		}
+	wasFrozen := l.watchForFreeze(ctx)
+	conn, err := l.connect(ctx)
+	if wasFrozen() && err != nil { // a timeout that passed meanwhile says nothing about the node
+		conn, err = l.connect(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	defer conn.Close()
 	// Send ignores ctx, so close the connection to interrupt it.
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	admitted, err := l.admit(ctx, conn)
-	if err != nil {
-		return err
+	return l.resume(ctx, conn, timer)
+}
+
+// connect returns a connection that has been admitted.
+func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
+	conn := l.successor
+	l.successor = nil
+	if conn == nil {
+		if conn, err = l.Node.Connect(ctx, l.Limit); err != nil {
+			return nil, err
+		}
 	}
-	return l.resume(ctx, admitted, timer)
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if admitted, err = l.admit(ctx, conn); err != nil {
+		conn.Close()
+	}
+	return admitted, err
+}
+
+// freezeCheck is the interval of watchForFreeze. A timer that is late by as much shows a freeze.
+const freezeCheck = 250 * time.Millisecond
+
+// watchForFreeze returns a function that ends the watch, and reports whether the process
+// has been paused since it began, as a cloud function does between requests.
+func (l *Lane) watchForFreeze(ctx context.Context) (wasFrozen func() bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	result, last := make(chan bool), l.Clock.Now()
+	go func() {
+		for {
+			err := clock.Sleep(ctx, l.Clock, freezeCheck)
+			now := l.Clock.Now()
+			if frozen := now.Lower(last) > 2*freezeCheck; frozen || err != nil {
+				result <- frozen
+				return
+			}
+			last = now
+		}
+	}()
+	return func() bool {
+		cancel()
+		return <-result
+	}
 }
 
 // admit runs the hooks for a new connection and returns the connection to use.
