@@ -23,6 +23,7 @@ type access struct{ l *Locker }
 
 func (a access) Now() clock.Instant          { return a.l.clock.Now() }
 func (a access) Drift() clock.Drift          { return a.l.cfg.Drift }
+func (a access) NodeTimeout() time.Duration  { return a.l.cfg.NodeTimeout }
 func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
 func (a access) CheckKey(key string) error   { return a.l.checkKey(key) }
 func (a access) Retries() *jobcall.Retries   { return &a.l.jobRetries }
@@ -53,6 +54,21 @@ func (a access) LimitWait(ctx context.Context) (context.Context, context.CancelF
 	return a.l.limitWait(ctx)
 }
 
+func (a access) TryAcquire(ctx context.Context, key string, limit time.Duration) (any, error) {
+	return a.l.tryAcquire(ctx, key, min(limit, a.l.nodeTimeout))
+}
+
+func (a access) IsHung(d time.Duration) bool {
+	now := a.l.clock.Now()
+	votes, outage := a.l.standingAfter(d, now)
+	for i, v := range votes {
+		if v.Err != round.ErrNotAwaited && a.l.nodes.Silence(i, now) > 0 {
+			return outage
+		}
+	}
+	return false
+}
+
 func (a access) WithoutNotice() *Locker {
 	derived := *a.l
 	derived.notice = protocol.Notice(derived.ttl)
@@ -63,6 +79,7 @@ func (a access) ForClaims(hold time.Duration) *Locker {
 	derived := a.l.WithoutFencing()
 	derived.ttl = min(hold, a.l.cfg.MaxTTL)
 	derived.nodeTimeout, derived.notice = min(derived.nodeTimeout, derived.ttl/2), protocol.Notice(derived.ttl)
+	derived.waitTimeout = min(derived.waitTimeout, derived.nodeTimeout)
 	return derived
 }
 

@@ -43,13 +43,18 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 // reserved by Fenced, Strict or Fair. Any other error is an [*AttemptError] that wraps
 // [ErrHeld], [ErrNoQuorum], [ErrTooSlow], [ErrClosed] or ctx's error.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
+	return l.tryAcquire(ctx, key, l.nodeTimeout)
+}
+
+// tryAcquire is like TryAcquire, with limit in place of NodeTimeout.
+func (l *Locker) tryAcquire(ctx context.Context, key string, limit time.Duration) (*Lease, error) {
 	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
 	wait, stop := l.limitWait(ctx)
 	defer stop()
 	begun := l.clock.Now()
-	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(wait, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
+	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(wait, key, begun, tryOptions{limit: limit, retrySplit: true}))
 }
 
 // An attemptPlan specifies how an attempt queries the nodes.
@@ -191,6 +196,7 @@ func (l *Locker) finishAcquire(ctx context.Context, op, key string, begun clock.
 func (l *Locker) reportFailure(ctx context.Context, err *AttemptError) error {
 	err.nested = err.Local && l.enclosingContexts(ctx, err.Key) != nil
 	l.explainInterruption(err, l.clock.Now())
+	l.explainHang(err)
 	l.trace.acquireFailed(callerContext(ctx), err)
 	return err
 }

@@ -52,7 +52,7 @@ func (l *Locker) closeNodes() {
 	l.nodes.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
-	watcher.Go(func() { l.nodes.AbandonStragglers(ctx, l.nodeTimeout) })
+	watcher.Go(func() { l.nodes.AbandonStragglers(ctx, l.waitTimeout) })
 	l.group.Wait()
 	cancel()
 	watcher.Wait()

@@ -228,6 +228,32 @@ func (l *Locker) outcomeError(ctx context.Context, outcome quorum.Outcome) error
 	return ErrNoQuorum
 }
 
+// explainHang adds ErrNoQuorum to e if its call was interrupted while the only node hung, and
+// returns e. The longer NodeTimeout of one node outlasts most deadlines, which would
+// otherwise hide an outage that the same call reports with several nodes.
+func (l *Locker) explainHang(e *AttemptError) *AttemptError {
+	closedInFlight := errors.Is(e, ErrClosed) && len(e.Votes) > 0
+	interrupted := closedInFlight || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled)
+	if !interrupted || l.nodeTimeout == l.waitTimeout || errors.Is(e, ErrNoQuorum) {
+		return e
+	}
+	now, held := l.clock.Now(), errors.Is(e, ErrHeld)
+	silence := l.nodes.Silence(0, now)
+	if e.Attempts > 0 && anySilent(e.Votes) { // the attempt may have outlived a connection
+		silence = max(silence, e.Elapsed)
+	}
+	merelySlow := held && silence < 2*l.nodes.RoundTrip()
+	heldHere := e.Local && l.queue.IsHeld(e.Key, now)
+	if silence < l.waitTimeout || merelySlow || heldHere {
+		return e
+	}
+	if held || len(e.Votes) == 0 {
+		e.Votes = l.silentVotes()
+	}
+	e.causes, e.Local = []error{e.causes[0], ErrNoQuorum}, false
+	return e
+}
+
 func (e *AttemptError) clone() *AttemptError {
 	c := *e
 	c.Votes = slices.Clone(e.Votes)
@@ -235,7 +261,7 @@ func (e *AttemptError) clone() *AttemptError {
 }
 
 // opError returns the error of an operation on the lease that began at start.
-func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, cause error) error {
+func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, cause error) *AttemptError {
 	return &AttemptError{
 		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: l.locker.exportVotes(votes),
 		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},

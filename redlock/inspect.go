@@ -58,10 +58,10 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	}
 	begun := l.clock.Now()
 	failure := func(votes []Vote, cause error) error {
-		return &AttemptError{
+		return l.explainHang(&AttemptError{
 			Op: "inspect", Key: key, Attempts: min(1, len(votes)), Votes: votes,
 			Elapsed: l.clock.Now().Lower(begun), causes: []error{cause},
-		}
+		})
 	}
 	if !l.beginCall() {
 		return nil, failure(nil, ErrClosed)

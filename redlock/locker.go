@@ -28,7 +28,8 @@ import (
 type Locker struct {
 	*core
 	ttl         time.Duration
-	nodeTimeout time.Duration
+	nodeTimeout time.Duration // how long a reply may take
+	waitTimeout time.Duration // nodeTimeout without the longer default of one node; for all other waits
 	notice      time.Duration
 	maxWait     time.Duration // the limit of WithMaxWait, noWait or noWaitLimit
 	fenced      bool          // Config.Fenced, unless WithoutFencing cleared it
@@ -101,7 +102,8 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		Lane: func(i int) lane.Config { return c.laneConfig(i, nodes[i].String(), nodeTimeout) },
 	})
 	// The lanes keep the shorter timeout too, for replacing a dead connection.
-	l := &Locker{core: c, ttl: cfg.TTL, nodeTimeout: cfg.timeoutWith(len(nodes), cfg.TTL), notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}
+	l := &Locker{core: c, ttl: cfg.TTL, notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}
+	l.nodeTimeout, l.waitTimeout = cfg.timeoutWith(len(nodes), cfg.TTL), nodeTimeout
 	c.nodes.Expect(l.nodeTimeout)
 	if cfg.Fair {
 		c.queue = turn.NewFairQueue()
@@ -179,7 +181,8 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 		return nil, err
 	}
 	derived := *l
-	derived.ttl, derived.nodeTimeout, derived.notice = ttl, l.cfg.timeoutWith(l.nodes.Len(), ttl), l.cfg.notice(ttl)
+	derived.ttl, derived.notice = ttl, l.cfg.notice(ttl)
+	derived.nodeTimeout, derived.waitTimeout = l.cfg.timeoutWith(l.nodes.Len(), ttl), nodeTimeout
 	l.nodes.Expect(nodeTimeout)
 	l.nodes.Expect(derived.nodeTimeout)
 	return &derived, nil

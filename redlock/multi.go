@@ -163,7 +163,7 @@ func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 		// holder may be a competitor that failed to get the first key and is
 		// about to release the rest.
 		retry := failed.split || len(s.held) > 0 && errors.Is(failed.err, ErrHeld) && !errors.Is(failed.err, errReentrant)
-		return r.backOff(ctx, budget, failed, retry, failed.err.Elapsed)
+		return r.backOff(ctx, retryBudget{budget.begun, l.waitTimeout}, failed, retry, failed.err.Elapsed)
 	}).err
 }
 

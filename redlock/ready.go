@@ -52,7 +52,11 @@ const minHang = 500 * time.Millisecond
 // standing returns a vote for each node that says why it cannot vote now, if it cannot, and
 // reports whether too few can. A node that has owed a reply for long cannot.
 func (l *Locker) standing(now clock.Instant) (votes []Vote, outage bool) {
-	timeout, _ := l.cfg.nodeTimeout(l.ttl) // not the longer default of one node, which outlasts most waits
+	return l.standingAfter(max(l.waitTimeout, minHang), now)
+}
+
+// standingAfter is like standing, but a node cannot vote once it has owed a reply for hang.
+func (l *Locker) standingAfter(hang time.Duration, now clock.Instant) (votes []Vote, outage bool) {
 	votes, voters := make([]Vote, l.nodes.Len()), 0
 	for i := range votes {
 		v := Vote{Node: l.nodes.Node(i).String(), Vote: quorum.Unsent}
@@ -64,7 +68,7 @@ func (l *Locker) standing(now clock.Instant) (votes []Vote, outage bool) {
 			if why, ok := v.Err.(*QuarantineError); ok {
 				v.Quarantined = why.For
 			}
-		case l.nodes.Silence(i, now) >= max(timeout, minHang):
+		case l.nodes.Silence(i, now) >= hang:
 			v.Vote, v.Err = quorum.Unknown, round.ErrSilent
 		default:
 			v.Err = round.ErrNotAwaited

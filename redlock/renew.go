@@ -85,7 +85,8 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	// The next quorum may need the nodes that lack the key.
 	e.contested = make(chan struct{}, 1)
 	e.restoreMissingKeys()
-	return e, l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
+	cause := l.locker.outcomeError(ctx, outcome) // ErrTooSlow if the round was won
+	return e, l.locker.explainHang(l.opError("extend", start, votes, cause))
 }
 
 // extendValidity moves the lease's expiry to start plus ttl, less drift, unless
@@ -184,7 +185,7 @@ func (l *Lease) renew() {
 		if err == nil || e == nil {
 			return
 		}
-		if e.repeatRestores(ctx, min(l.locker.nodeTimeout, l.locker.ttl/20)); ctx.Err() != nil {
+		if e.repeatRestores(ctx, min(l.locker.waitTimeout, l.locker.ttl/20)); ctx.Err() != nil {
 			return
 		}
 		if l.locker.renewals.hasBacklog() {

@@ -309,8 +309,7 @@ func (l *Lease) adopt(ctx context.Context) bool {
 // gateLocker returns the Locker for a semaphore's gate.
 func (l *Locker) gateLocker() *Locker {
 	gate := l.WithoutFencing()
-	timeout, _ := l.cfg.nodeTimeout(l.ttl) // not the longer default of one node, which would block waiters for a TTL
-	if ttl := max(gateTTL, 4*timeout); ttl < l.ttl && l.cfg.Drift.Over(ttl) < ttl/4 {
+	if ttl := max(gateTTL, 4*l.waitTimeout); ttl < l.ttl && l.cfg.Drift.Over(ttl) < ttl/4 {
 		gate.ttl, gate.notice = ttl, protocol.Notice(ttl)
 	}
 	return gate

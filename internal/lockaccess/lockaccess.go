@@ -27,6 +27,8 @@ type Access[L any] interface {
 	Now() clock.Instant
 	Drift() clock.Drift
 	Backoff(n int) time.Duration
+	// NodeTimeout returns Config.NodeTimeout, which is zero if the default applies.
+	NodeTimeout() time.Duration
 	// Sleep waits for d. It fails if ctx is done or the Locker is closed.
 	Sleep(ctx context.Context, d time.Duration) error
 
@@ -44,6 +46,13 @@ type Access[L any] interface {
 	LimitWait(ctx context.Context) (context.Context, context.CancelFunc)
 	// WithoutMaxWait returns a Locker that has no wait limit.
 	WithoutMaxWait() L
+
+	// TryAcquire is like that of the Locker, but waits for replies no longer than limit. The
+	// lease is a *redlock.Lease, and keeps the Locker's NodeTimeout.
+	TryAcquire(ctx context.Context, key string, limit time.Duration) (lease any, _ error)
+	// IsHung reports whether too few nodes can vote, and an attempt would wait for one that is
+	// connecting or has owed a reply for d.
+	IsHung(d time.Duration) bool
 
 	// WithoutNotice returns a Locker that ignores Config.Notice.
 	WithoutNotice() L
