@@ -48,9 +48,11 @@ type Lease interface {
 // have no fencing tokens, even with [redlock.Config.Fenced], so a finished request
 // leaves nothing on the nodes.
 //
-// If there is no quorum, TryAcquire retries for 500 ms before it returns an
-// error. Later calls fail after a single attempt until a quorum is available
-// again. The caller must close locker after shutting down the HTTP server.
+// If there is no quorum, TryAcquire returns an error after about 500 ms, or after
+// [redlock.Config.NodeTimeout] if that is set to more. A new locker first waits for its
+// connections. Until a quorum is available again, later calls make a single attempt, and
+// do not wait for nodes that hang. The caller must close locker after shutting down
+// the HTTP server.
 //
 // [redlock.Locker.WithMaxWait] does not apply. The guard never waits for a holder, and a
 // short limit would make it take a busy moment for an outage.
@@ -63,9 +65,16 @@ type quorumLocker struct {
 	away   *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
 }
 
-// outageThreshold is how long TryAcquire retries without a quorum before it
-// considers the lock unavailable.
-const outageThreshold = 500 * time.Millisecond
+const (
+	// outageThreshold is how long TryAcquire retries without a quorum before it
+	// considers the lock unavailable.
+	outageThreshold = 500 * time.Millisecond
+	// minAttempt is how long a retry may take, however late it begins.
+	minAttempt = outageThreshold / 5
+	// hungAttempt is how long an attempt may take while the nodes are known to hang. It
+	// still finds a lease of this process, and reports the failure to the Locker's trace.
+	hungAttempt = time.Millisecond
+)
 
 func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	locker, err := q.locker.WithTTL(ttl)
@@ -76,25 +85,43 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.away}, nil
 }
 
+// patience returns how long a request waits for a quorum. The default NodeTimeout does not
+// raise it, because that grows with the TTL and is longer for one node.
+func (q quorumLocker) patience() time.Duration {
+	return max(outageThreshold, lockaccess.To(q.locker).NodeTimeout())
+}
+
+// isHung reports whether a known outage continues with nodes that do not reply.
+func (q quorumLocker) isHung() bool {
+	// The request that found the outage was sent a little after its wait began.
+	return q.away.Load() && lockaccess.To(q.locker).IsHung(q.patience()*9/10)
+}
+
 // TryAcquire retries for a short time if there is no quorum. One failed attempt
 // does not prove an outage: it may have timed out because this process is busy.
 func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
-	pause := redlock.FullJitter(4*time.Millisecond, outageThreshold/4)
+	pause := redlock.FullJitter(4*time.Millisecond, minAttempt)
 	begun := time.Now()
 	for n := 0; ; n++ {
-		lease, err := q.locker.TryAcquire(ctx, key)
+		limit := max(q.patience()-time.Since(begun), minAttempt)
+		if q.isHung() {
+			limit = hungAttempt
+		}
+		lease, err := lockaccess.To(q.locker).TryAcquire(ctx, key, limit)
 		silent := errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
-		late := time.Since(begun) > outageThreshold
+		late := time.Since(begun) >= outageThreshold
 		switch {
 		case err == nil:
 			q.away.Store(false)
-			return lease, nil
+			return lease.(*redlock.Lease), nil
 		case silent && (late || q.away.Load()):
 			q.away.Store(true)
 			return nil, err
 		case silent:
 		case errors.Is(err, redlock.ErrHeld):
-			q.away.Store(false)
+			if failure, ok := errors.AsType[*redlock.AttemptError](err); ok && !failure.Local { // nodes have replied
+				q.away.Store(false)
+			}
 			return nil, err
 		default:
 			return nil, err
@@ -107,6 +134,11 @@ func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error)
 }
 
 func (q quorumLocker) Remaining(ctx context.Context, key string) time.Duration {
+	if q.isHung() {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.patience())
+	defer cancel()
 	seen, err := q.locker.Inspect(ctx, key)
 	if err != nil {
 		return 0

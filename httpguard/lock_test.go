@@ -2,6 +2,8 @@ package httpguard
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync/atomic"
@@ -191,4 +193,97 @@ func TestWindowIgnoresNotice(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 	})
+}
+
+// postWithin posts a new order to h with a deadline, and returns the status and the time taken.
+func postWithin(h http.Handler, deadline time.Duration) (status int, took time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), deadline)
+	defer cancel()
+	begun := time.Now()
+	got := record(h, request("POST", "/orders", rand.Text()).WithContext(ctx))
+	return got.status, time.Since(begun)
+}
+
+// The default NodeTimeout grows with the TTL, and is longer for one node.
+func TestHangDelaysOnlyFirstRequest(t *testing.T) {
+	for _, count := range []int{1, 3} {
+		for _, ttl := range []time.Duration{2 * time.Second, defaultTTL, 8 * time.Second, 20 * time.Second} {
+			t.Run(fmt.Sprintf("nodes=%d,TTL=%v", count, ttl), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					nodes := newMemoryNodes()[:count]
+					var decision Decision
+					var cause error
+					decided := func(_ *http.Request, d Decision, err error) { decision, cause = d, err }
+					h := submitOnceOn(t, Quorum(lockerOn(t, nodes, nil)), SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
+					time.Sleep(time.Second)
+					var resume []func()
+					for _, n := range nodes {
+						resume = append(resume, n.Stop())
+					}
+					limit := outageThreshold + 2*minAttempt
+					for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+						got, took := postWithin(h, time.Second)
+						if got != http.StatusOK || took > limit || decision != Bypassed || !errors.Is(cause, redlock.ErrNoQuorum) {
+							t.Fatalf("status %d after %v, %v: %v; want 200 within %v, bypassed with ErrNoQuorum", got, took, decision, cause, limit)
+						}
+						limit = hungAttempt
+					}
+					for _, goOn := range resume {
+						goOn()
+					}
+					time.Sleep(200 * time.Millisecond)
+					if postWithin(h, time.Second); decision != Admitted {
+						t.Errorf("after the hang: %v: %v", decision, cause)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestLocalDuplicateIsRejectedDuringHang(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newMemoryNodes()[:1]
+		h := submitOnceOn(t, Quorum(lockerOn(t, nodes, nil)), SubmitConfig{Window: true}, slow(0))
+		if got := status(h); got != http.StatusOK {
+			t.Fatalf("first: %d", got)
+		}
+		defer nodes[0].Stop()()
+		for _, limit := range []time.Duration{outageThreshold, hungAttempt} {
+			begun := time.Now()
+			if got := status(h); got != http.StatusTooManyRequests || time.Since(begun) > limit {
+				t.Errorf("status %d after %v, want 429 within %v", got, time.Since(begun), limit)
+			}
+			postWithin(h, time.Second)
+		}
+	})
+}
+
+// A slow node keeps the guard working, also after an outage.
+func TestQuorumWaitsForSlowNode(t *testing.T) {
+	for _, test := range []struct{ nodeTimeout, lag time.Duration }{
+		{0, 400 * time.Millisecond},
+		{1200 * time.Millisecond, 800 * time.Millisecond},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			node := nodetest.New("n1")
+			locker, err := redlock.New([]redlock.Node{node}, redlock.Config{NodeTimeout: test.nodeTimeout, Clock: clock.NewSkewed(1)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer locker.Close(context.Background())
+			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))
+			time.Sleep(time.Second)
+			resume := node.Stop()
+			if got, _ := postWithin(h, time.Minute); got != http.StatusServiceUnavailable {
+				t.Errorf("during the hang: status %d", got)
+			}
+			resume()
+			time.Sleep(time.Second)
+			node.Set(func(b *nodetest.Behaviour) { b.Lag = test.lag })
+			if got, _ := postWithin(h, time.Minute); got != http.StatusOK {
+				t.Errorf("NodeTimeout %v, replies after %v: status %d", test.nodeTimeout, test.lag, got)
+			}
+		})
+	}
 }
