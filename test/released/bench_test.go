@@ -67,6 +67,7 @@ func TestBenchKeepsExitStatuses(t *testing.T) {
 		r.check(t, 1, line)
 	})
 	t.Run("admin", func(t *testing.T) { testAdminStatuses(t, r) })
+	t.Run("prefix", func(t *testing.T) { testAdminPrefix(t, r) })
 	t.Run("interrupts", func(t *testing.T) { testAdminInterrupts(t, r) })
 }
 
@@ -81,6 +82,8 @@ var jsonCommands = map[string]string{
 	"flush":   "drill -strict -durable -nodes spawn:3 -fault flush:1@100ms -d 2s -c 4 -json -",
 	"waiting": "compare -quick -modes waiting,wakeup -with quorumlock-fair -d 300ms -json -",
 	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -allow-unidentified -json -",
+
+	"best-effort": "run -n 20 -c 2 -best-effort -json -",
 }
 
 // optionalField matches fields that are not recorded because a run may omit them:

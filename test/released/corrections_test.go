@@ -43,6 +43,7 @@ var corrections = map[string][]correction{
 		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 200 * time.Millisecond", "StoreTimeout: time.Second"),
 	}),
 	"0b65cc1": telemetryCorrections,
+	"e148068": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

@@ -14,10 +14,12 @@ import (
 	"time"
 )
 
-// An executable runs one of the programs, with its nodes in REDLOCK_NODES.
+// An executable runs one of the programs, with its nodes in REDLOCK_NODES and its prefix
+// in REDLOCK_PREFIX.
 type executable struct {
 	program string
 	nodes   []string
+	prefix  string
 }
 
 // newExecutable returns an executable without nodes.
@@ -29,12 +31,16 @@ func newExecutable(t *testing.T, program string) executable {
 	return executable{program: program}
 }
 
-func (r executable) on(nodes ...string) executable { return executable{r.program, nodes} }
+func (r executable) on(nodes ...string) executable { return executable{r.program, nodes, r.prefix} }
+
+func (r executable) withPrefix(prefix string) executable {
+	return executable{r.program, r.nodes, prefix}
+}
 
 // command returns a command whose arguments are the words of line, and then args.
 func (r executable) command(ctx context.Context, line string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, r.program, append(strings.Fields(line), args...)...)
-	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","), "REDLOCK_PREFIX=")
+	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","), "REDLOCK_PREFIX="+r.prefix)
 	cmd.WaitDelay = 10 * time.Second
 	return cmd
 }

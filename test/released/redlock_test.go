@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -41,6 +42,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 	})
 	for name, test := range map[string]func(*testing.T, executable){
 		"exec": testExecStatuses, "signals": testExecSignals, "environment": testExecEnvironment,
+		"exec prefix": testExecPrefix, "admin prefix": testAdminPrefix,
 		"admin": testAdminStatuses, "interrupts": testAdminInterrupts, "json": testRedlockFields,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -79,6 +81,7 @@ func testExecStatuses(t *testing.T, r executable) {
 
 	r.check(t, 69, "exec -max-ttl 1h free -- sh -c", mustNotRun) // new nodes are quarantined
 	r.check(t, 69, "exec -max-ttl 1h -durable -strict free -- sh -c", mustNotRun)
+	r.check(t, 0, "exec -max-ttl 1h -best-effort -wait 1m unquarantined -- true")
 	r.on(urls[0], absentNode(t), absentNode(t)).check(t, 69, "exec -durable other -- sh -c", mustNotRun)
 
 	p := r.start(t, "exec -durable -wait 1m -prefix "+scene.Prefix+" lost -- sh -c", runUntilStopped)
@@ -95,6 +98,7 @@ func testExecStatuses(t *testing.T, r executable) {
 
 	r.check(t, 2, "exec -durable free true")
 	r.check(t, 2, "exec -durable -ttl 1h free -- true")
+	r.check(t, 2, "exec -best-effort -strict free -- true")
 	r.on().check(t, 2, "exec -durable free -- true")
 }
 
@@ -133,6 +137,49 @@ func testExecEnvironment(t *testing.T, r executable) {
 	}
 }
 
+func testExecPrefix(t *testing.T, r executable) {
+	urls := startNodes(t, 1)
+	r = r.on(urls...).withPrefix("p:")
+	node := newClient(t, urls[0])
+	clitest.SetKey(t, node, "p:job", "another client's token", time.Hour)
+	r.check(t, 75, "exec -durable job -- sh -c", mustNotRun)
+	// The flag overrides REDLOCK_PREFIX, even if it is empty.
+	r.check(t, 0, "exec -durable -wait 1m -prefix q: job -- true")
+	r.check(t, 0, "exec -durable -wait 1m -prefix= job -- true")
+
+	const show = `echo "$REDLOCK_KEY $REDLOCK_PREFIX"`
+	if got, want := r.check(t, 0, "exec -durable -wait 1m other -- sh -c", show), "other p:\n"; got != want {
+		t.Errorf("the command printed %q, want %q", got, want)
+	}
+}
+
+// testAdminPrefix checks that the commands of both programs read REDLOCK_PREFIX.
+func testAdminPrefix(t *testing.T, r executable) {
+	urls := startNodes(t, 1, durable...)
+	r = r.on(urls...).withPrefix("p:")
+	node := newClient(t, urls[0])
+	r.check(t, 0, "init -unused")
+	if node.Exists(t.Context(), "p:quorumlock:marker").Val() != 1 {
+		t.Error("init wrote no marker under the prefix")
+	}
+	if got := r.check(t, 0, "doctor -durable -node-timeout 15s -max-ttl 1m -json -"); !strings.Contains(got, `"p:"`) {
+		t.Errorf("doctor did not report the prefix:\n%s", got)
+	}
+
+	cfg := redlock.Config{DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout}
+	locker := dial(t, urls, cfg)
+	for _, key := range []string{"p:inside", "outside"} {
+		if _, err := locker.Acquire(guarded(t), key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := r.check(t, 0, "locks -json -"); !strings.Contains(got, "inside") || strings.Contains(got, "outside") {
+		t.Errorf("locks did not list exactly the lock under the prefix:\n%s", got)
+	}
+	r.check(t, 1, "free -yes outside")
+	r.check(t, 0, "free -yes inside")
+}
+
 func testAdminStatuses(t *testing.T, r executable) {
 	urls := restoreKind(t, past.Latest(), "node", startNodes(t, 3, durable...))
 	all := r.on(urls...)
@@ -153,6 +200,8 @@ func testAdminStatuses(t *testing.T, r executable) {
 	all.check(t, 0, "init -durable -prefix "+scene.Prefix)
 
 	all.check(t, 0, "init -unused -prefix unused:")
+	all.check(t, 3, "init -unused -max-ttl 1h -prefix "+usedPrefix(t, urls))
+	minority.check(t, 0, "init -best-effort") // contacts no node
 
 	all.check(t, 0, "locks")
 	majority.check(t, 1, "locks")
@@ -175,6 +224,16 @@ func testAdminStatuses(t *testing.T, r executable) {
 	}
 }
 
+// usedPrefix returns a prefix that has a lock and no marker.
+func usedPrefix(t *testing.T, urls []string) string {
+	t.Helper()
+	cfg := redlock.Config{KeyPrefix: "used:", DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout}
+	if _, err := dial(t, urls, cfg).Acquire(guarded(t), "job"); err != nil {
+		t.Fatal(err)
+	}
+	return cfg.KeyPrefix
+}
+
 func testAdminInterrupts(t *testing.T, r executable) {
 	for _, line := range []string{"doctor -max-ttl 1h -node-timeout 1m", "init -max-ttl 1h", "locks", "free -yes key"} {
 		checkInterrupt(t, func(addr string) process { return r.on(addr).start(t, line) })
@@ -195,11 +254,14 @@ func testRedlockFields(t *testing.T, r executable) {
 	check("doctor", doctor+"p:", urls...)
 	check("doctor-unmarked", doctor+"q:", urls[0], urls[1], absentNode(t))
 	check("doctor-unidentified", "doctor -allow-unidentified", urls...)
+	check("doctor-best-effort", "doctor -best-effort -max-ttl 1h -ttl 1m -node-timeout 15s", urls...)
+	check("init-best-effort", "init -best-effort", urls...)
 	check("init-outdated", "init -prefix "+scene.Prefix, restore("marker")...)
 	for _, url := range urls[1:] {
 		newClient(t, url).Del(t.Context(), "p:quorumlock:marker")
 	}
 	check("init-quarantined", "init -max-ttl 1h -prefix p:", urls...)
+	check("init-unused", "init -unused -max-ttl 1h -prefix p:", urls...) // warns that it ends the quarantine
 
 	check("locks", "locks", restore("node")...)
 	check("locks-all", "locks -all", urls[0], urls[1], absentNode(t))

@@ -34,6 +34,7 @@ var Releases = []Release{
 	{Commit: "9c6392959d76e704ed45abf5049344cfd8f10692", Format: 2, Modules: []string{".", "telemetry"}},
 	{Commit: "6289bcbc4438bdbc96be33ccdeb7735dafb7975b", Format: 3, Modules: []string{".", "telemetry"}},
 	{Commit: "0b65cc1e9b5dc511ebb0ce53f7c2f61fee5aeef1", Format: 4, Modules: []string{".", "telemetry"}},
+	{Commit: "e1480684fffe86e3295269212568f0acb29d6ebc", Format: 4, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.
