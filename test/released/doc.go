@@ -13,6 +13,8 @@
 //   - Released and current processes that compete for a lock exclude each other,
 //     also if those that support Config.Strict set it. Since format 3, that
 //     includes Config.Fair, readers and semaphores, and since format 4, shards.
+//   - While the only server hangs or refuses connections, the error of each call
+//     in the outage command matches every sentinel that it matched in a release.
 //   - The marker key of Config.Strict keeps its name and format.
 //   - The locks, handover tokens and idempotency records in testdata/stored
 //     remain usable, and its markers, reader lists, queues, reservations,
