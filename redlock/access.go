@@ -79,7 +79,6 @@ func (a access) ForClaims(hold time.Duration) *Locker {
 	derived := a.l.WithoutFencing()
 	derived.ttl = min(hold, a.l.cfg.MaxTTL)
 	derived.nodeTimeout, derived.notice = min(derived.nodeTimeout, derived.ttl/2), protocol.Notice(derived.ttl)
-	derived.waitTimeout = min(derived.waitTimeout, derived.nodeTimeout)
 	return derived
 }
 

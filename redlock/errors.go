@@ -234,7 +234,7 @@ func (l *Locker) outcomeError(ctx context.Context, outcome quorum.Outcome) error
 func (l *Locker) explainHang(e *AttemptError) *AttemptError {
 	closedInFlight := errors.Is(e, ErrClosed) && len(e.Votes) > 0
 	interrupted := closedInFlight || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled)
-	if !interrupted || l.nodeTimeout == l.waitTimeout || errors.Is(e, ErrNoQuorum) {
+	if !interrupted || l.nodeTimeout <= l.waitTimeout || errors.Is(e, ErrNoQuorum) {
 		return e
 	}
 	now, held := l.clock.Now(), errors.Is(e, ErrHeld)
