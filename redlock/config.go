@@ -68,8 +68,9 @@ type Config struct {
 	// addresses may then give a lock two holders.
 	AllowUnidentified bool
 
-	// KeyPrefix is prepended to every key, and must be the same in all clients. For hash
-	// tags, see [Open], [FromClient] and [FromShards].
+	// KeyPrefix is prepended to every key, and must be the same in all clients: stop them
+	// all before you change it, even to add a hash tag. For hash tags, see [Open],
+	// [FromClient] and [FromShards].
 	KeyPrefix string
 
 	// Name, usually the host name, shows other clients who holds a lock. It is optional,

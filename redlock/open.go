@@ -13,6 +13,9 @@ import (
 // It calls [New] with [FromShards] for a Cluster, unless [Config.KeyPrefix] has a hash tag,
 // and otherwise with [FromClient]. It does not wait for Redis; see [Locker.Ready].
 // Close the Locker before the client.
+//
+// A Cluster of one shard also accepts plain clients, which exclude cluster clients only if
+// the prefix has a hash tag. Adding one renames the keys, so stop all clients first.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
 	if !cfg.Strict && !cfg.BestEffort {
 		return nil, invalidf("Open needs Config.Strict or Config.BestEffort: a restart or failover can lose a lock that is still held, " +

@@ -57,10 +57,21 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 		return status, &startError{s.command[0], err}
 	}
 	signals, begun := child.NotifyTermination(), time.Now()
-	locker, err := admin.Dial(s.nodes.URLs, s.nodes.Certificates, s.config)
+	nodes, err := admin.ParseNodes(s.nodes.URLs, s.nodes.Certificates)
 	if err != nil {
 		return status, err
 	}
+	shards := admin.WatchShards(nodes, s.nodes, s.prefix)
+	warnOfOneShard := func() {
+		if warning := shards.TakeWarning(); warning != "" {
+			s.report(stderr, true, "warning: %s", cli.Printable(warning))
+		}
+	}
+	locker, err := redlock.New(nodes, s.config)
+	if err != nil {
+		return status, err
+	}
+	defer warnOfOneShard() // if the command has not run, or the node connected after it began
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
@@ -70,6 +81,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	ctx, interruption := cancelOnSignal(signals)
 	var stopped bool
 	err = s.acquire(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) (err error) {
+		warnOfOneShard()
 		s.report(stderr, false, "acquired %q after %v", lease.Key(), time.Since(begun).Round(time.Millisecond))
 		if interruption() != nil {
 			return errUnsuccessful

@@ -39,6 +39,10 @@ type diagnosis struct {
 	Software any            `json:"software"`
 	Settings reportSettings `json:"settings"`
 	redlock.Report
+
+	// passed reports that the library's audit found only notes. The warning about one shard
+	// then leaves the exit status at 0, because scripts rely on that.
+	passed bool
 }
 
 // parseFlags parses the arguments of the command.
@@ -105,7 +109,7 @@ func doctorExitStatus(d diagnosis, err error, interrupted bool) int {
 		return cli.ExitInterrupted
 	case err != nil || d.worst() == redlock.Problem:
 		return cli.ExitProblems
-	case d.worst() == redlock.Warning:
+	case d.worst() == redlock.Warning && !d.passed:
 		return cli.ExitWarnings
 	}
 	return cli.ExitOK
@@ -139,7 +143,10 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 	if err != nil {
 		return d, err
 	}
-	return diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}, nil
+	d = diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}
+	d.passed = d.worst() == "" || d.worst() == redlock.Note
+	addOneShardWarnings(&d.Report, s.prefix())
+	return d, nil
 }
 
 // auditWithLocker audits the nodes through a new Locker.

@@ -45,6 +45,14 @@ func (p Prefix) Setting() string {
 // String describes p for a message, as in `prefix "lock:" from REDLOCK_PREFIX`.
 func (p Prefix) String() string { return fmt.Sprintf("prefix %+q from %s", p.Text, p.Setting()) }
 
+// TaggedExample shows how to replace p with a prefix that has a hash tag.
+func (p Prefix) TaggedExample() string {
+	if p.FromEnv {
+		return PrefixEnv + "='{locks}:'"
+	}
+	return "-prefix '{locks}:'"
+}
+
 // source returns the origin of p, for the start of an error message.
 func (p Prefix) source() string {
 	if p.FromEnv {
@@ -86,12 +94,9 @@ func (s NodeSet) CheckPrefix(p Prefix) error {
 	if i < 0 || keyname.HasHashTag(p.Text) {
 		return s.CheckShardPrefix(p)
 	}
-	example := "-prefix '{locks}:'"
-	if p.FromEnv {
-		example = PrefixEnv + "='{locks}:'"
-	}
 	return fmt.Errorf("%s: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in %s; "+
-		"if your clients use three shards, add shards=3 to the URL instead", p.source(), i+1, example)
+		"adding one renames the keys, so stop all clients first; if your clients use three shards, add shards=3 to the URL instead",
+		p.source(), i+1, p.TaggedExample())
 }
 
 // CheckShardPrefix is like CheckPrefix, but does not require a hash tag.

@@ -15,7 +15,7 @@ func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
 	for _, n := range shards {
 		if size := n.Facts.ClusterShards; size > 0 && size < len(keyname.Shards) {
 			add(r.riskSeverity(), "the cluster has only %d of the 3 shards that FromShards needs to lock through a failover: "+
-				"add shards, or use FromClient (the URL without shards=3), which sends a third of the commands", size)
+				"add shards, or stop all clients and use FromClient (the URL without shards=3) with a hash tag, which sends a third of the commands", size)
 			return
 		}
 	}

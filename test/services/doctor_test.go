@@ -1,13 +1,17 @@
 package services
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // program has the doctor and init commands.
@@ -38,6 +42,11 @@ func TestCommandsReportService(t *testing.T) {
 		{"Enterprise, defaults", "doctor -strict", cli.ExitProblems, "can evict locks"},
 		{"Enterprise, defaults", "doctor -best-effort", cli.ExitOK, "eviction (maxmemory-policy volatile-lru), which Config.BestEffort accepts"},
 		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"best_effort": true`},
+		{"ElastiCache Serverless", "doctor -best-effort", cli.ExitOK, "verdict: works, with warnings"},
+		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"severity": "warning"`},
+		{"ElastiCache Serverless", "doctor -best-effort -prefix lock:", cli.ExitOK, "stop all clients, then put a hash tag"},
+		{"ElastiCache Serverless", "doctor -best-effort -prefix {locks}:", cli.ExitOK, "verdict: fine"},
+		{"ElastiCache Serverless", "doctor -strict -allow-unidentified", cli.ExitProblems, "is on a Cluster of one shard"},
 		{"Garnet, defaults", "doctor -best-effort", cli.ExitProblems, "start Garnet with --lua"},
 		{"Enterprise", "doctor -best-effort -strict", cli.ExitUsage, "cannot be combined"},
 		{"Enterprise", "init", cli.ExitProblems, "-allow-unidentified"},
@@ -57,4 +66,31 @@ func TestCommandsReportService(t *testing.T) {
 			program.Check(t, test.status, test.want, append(strings.Fields(test.args), "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")...)
 		})
 	}
+}
+
+func TestHashTagMakesClientsOfServerlessAgree(t *testing.T) {
+	t.Parallel()
+	s := startService(t, serverless)
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.addr()}, DialTimeout: patience})
+	t.Cleanup(func() { client.Close() })
+	for features, want := range map[string]error{"BestEffort": nil, "BestEffort tag": redlock.ErrHeld} {
+		_, err := tryAcquire(t, s.nodes(), config(features), "report")
+		check(t, err)
+		second, err := redlock.Open(client, config(features))
+		check(t, err)
+		t.Cleanup(func() { abort(second) })
+		if _, err := second.TryAcquire(t.Context(), "report"); !errors.Is(err, want) {
+			t.Errorf("%s: the cluster client got %v, want %v", features, err, want)
+		}
+	}
+	url := "redis+cluster://" + s.addr() + "?dial_timeout=1m"
+	program.Check(t, cli.ExitOK, "is on a Cluster of one shard", "doctor", "-best-effort", "-nodes", url+"&shards=3")
+	program.Check(t, cli.ExitOK, "verdict: fine", "doctor", "-best-effort", "-nodes", url, "-prefix", "{locks}:")
+}
+
+func TestDoctorWarnsOfClusterThatHidesItsSize(t *testing.T) {
+	t.Parallel()
+	p := serverless
+	p.blocked = unknown("CONFIG", "CLUSTER INFO")
+	program.Check(t, cli.ExitOK, "is on a Cluster that may have one shard", "doctor", "-best-effort", "-nodes", "redis://"+startService(t, p).addr()+"?dial_timeout=1m")
 }

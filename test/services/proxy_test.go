@@ -176,6 +176,10 @@ func (s *service) answer(args []string, links []link) (reply string, err error) 
 		reply, err = links[0].do([]string{"info"})
 		return bulk(s.rewriteInfo(reply)), err
 	case "CLUSTER":
+		if full == "CLUSTER SLOTS" { // one virtual node has them all
+			host, port, _ := net.SplitHostPort(s.addr())
+			return "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n" + bulk(host) + ":" + port + "\r\n" + bulk(s.runID), nil
+		}
 		return bulk("cluster_known_nodes:1\r\n"), nil
 	case "EVALSHA":
 		source, known := s.scripts.Load(args[1])

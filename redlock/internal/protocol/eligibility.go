@@ -101,7 +101,7 @@ func AllowFix(r Rules, p node.Peer) string {
 	return allow
 }
 
-const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}:"
+const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}: (that renames the keys, so stop all clients first)"
 
 // EvictionFix explains how to stop p from evicting keys.
 func EvictionFix(p node.Peer) string {

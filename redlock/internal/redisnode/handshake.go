@@ -82,7 +82,8 @@ func notReadyError(err error) error {
 
 // identify sets c.peer and c.dialect from CLIENT ID, INFO and CLUSTER INFO, as
 // far as the ACL allows them. With Config.Strict, it uses TIME if INFO has no time.
-func (c *redisConn) identify(ctx context.Context) error {
+// In cluster mode, it passes the fields of CLUSTER INFO to observe, unless that is nil.
+func (c *redisConn) identify(ctx context.Context, observe func(fields map[string]string)) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	pipe := c.conn.Pipeline()
@@ -131,6 +132,9 @@ func (c *redisConn) identify(ctx context.Context) error {
 	}
 	if err := notReadyError(clientErr); err != nil {
 		return err
+	}
+	if observe != nil {
+		observe(parseInfo(cluster))
 	}
 	if c.peer.ClusterNodes, err = strconv.Atoi(parseInfo(cluster)["cluster_known_nodes"]); err != nil {
 		c.peer.ClusterNodes = -1

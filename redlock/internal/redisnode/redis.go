@@ -56,7 +56,14 @@ type redisNode struct {
 	keys       keyspace           // its prefix is set by Bind
 	discovery  string             // see node.Facts.Discovery
 	group                         // zero for a node that New created
+
+	onClusterInfo func(fields map[string]string) // may be nil
 }
+
+// OnClusterInfo makes each handshake with a server in cluster mode call observe with the
+// fields of CLUSTER INFO, or with none if the server rejects that command. Calls may be
+// concurrent. OnClusterInfo must be called before the node is used.
+func (n *redisNode) OnClusterInfo(observe func(fields map[string]string)) { n.onClusterInfo = observe }
 
 // String returns the name of the node's group, or else its address with the host
 // name in lower case.
@@ -128,7 +135,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 		c.useRawSocket()
 	}
 	if err = c.open(ctx, *opts); err == nil {
-		err = c.socket.annotateError(c.identify(ctx))
+		err = c.socket.annotateError(c.identify(ctx, n.onClusterInfo))
 		if c.socket.replied {
 			n.contact.RecordAnswer(opts.Addr)
 		} else if _, plain := socket.(*net.TCPConn); plain {

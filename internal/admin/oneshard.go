@@ -1,0 +1,115 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A Cluster of one shard accepts plain clients as well as cluster clients. Unless the prefix
+// has a hash tag, redlock.Open gives the two kinds different key names.
+
+// A clusterView is what one node shows of its Cluster. A count is zero if it is unknown.
+type clusterView struct {
+	shards, members int
+	plain           bool // the node's URL names a single server
+}
+
+// describeRisk returns a warning that continues a sentence about the node, or "" if all
+// clients with the given prefix agree on key names.
+func (v clusterView) describeRisk(prefix cli.Prefix) string {
+	var cluster string
+	switch {
+	case keyname.HasHashTag(prefix.Text):
+		return ""
+	case v.shards == 1, v.members == 1:
+		cluster = "a Cluster of one shard"
+	case v.plain && v.members < 1:
+		cluster = "a Cluster that may have one shard"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("is on %s, where plain clients and cluster clients use different keys and do not exclude each other: "+
+		"stop all clients, then put a hash tag in the prefix, as in %s, and omit shards=3 from URLs. "+
+		"The tag renames the keys, so a client that kept running would share no locks with the others; see %s",
+		cluster, prefix.TaggedExample(), renamingGuide)
+}
+
+const renamingGuide = "https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#one-slot"
+
+// addOneShardWarnings adds a warning to r for each node that is on a Cluster of one shard,
+// unless prefix has a hash tag.
+func addOneShardWarnings(r *redlock.Report, prefix cli.Prefix) {
+	var warnings []redlock.Finding
+	for _, n := range r.Nodes {
+		f := n.Facts
+		if f == nil || !f.Cluster {
+			continue
+		}
+		view := clusterView{shards: f.ClusterShards, members: f.ClusterNodes, plain: f.Discovery == ""}
+		if text := view.describeRisk(prefix); text != "" {
+			warnings = append(warnings, redlock.Finding{Severity: redlock.Warning, Node: n.Node, Text: text})
+		}
+	}
+	firstNote := slices.IndexFunc(r.Findings, func(f redlock.Finding) bool { return f.Severity == redlock.Note })
+	if firstNote < 0 {
+		firstNote = len(r.Findings)
+	}
+	r.Findings = slices.Insert(r.Findings, firstNote, warnings...)
+}
+
+// A clusterObserver is a node that can reveal the replies to CLUSTER INFO in its
+// handshakes. Every node from redlock.ParseNodes is one.
+type clusterObserver interface {
+	OnClusterInfo(observe func(fields map[string]string))
+}
+
+// A ShardWatch detects a Cluster of one shard from a Locker's own handshakes, so it costs
+// no connection or command. It is safe for concurrent use.
+type ShardWatch struct {
+	mu      sync.Mutex // guards the fields below
+	warning string     // about the first such node
+	taken   bool
+}
+
+// WatchShards returns a watch on nodes, which must be unused and come from [ParseNodes]
+// for the URLs of set.
+func WatchShards(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) *ShardWatch {
+	w := new(ShardWatch)
+	for i, listed := range cli.ListNodes(set.URLs) {
+		nodes[i].(clusterObserver).OnClusterInfo(func(fields map[string]string) {
+			view := clusterView{plain: !listed.Shard.IsShard()} // other Cluster URLs require a hash tag
+			view.shards, _ = strconv.Atoi(fields["cluster_size"])
+			view.members, _ = strconv.Atoi(fields["cluster_known_nodes"])
+			if text := view.describeRisk(prefix); text != "" {
+				w.record(cli.RedactURL(listed.URL) + " " + text)
+			}
+		})
+	}
+	return w
+}
+
+func (w *ShardWatch) record(warning string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.warning == "" {
+		w.warning = warning
+	}
+}
+
+// TakeWarning returns the warning about a Cluster of one shard. It returns "" if no node
+// has connected to one yet, or if an earlier call has returned the warning.
+func (w *ShardWatch) TakeWarning() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.taken {
+		return ""
+	}
+	w.taken = w.warning != ""
+	return w.warning
+}
