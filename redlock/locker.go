@@ -99,7 +99,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	}
 	c.nodes = round.NewNodes(nodes, round.Config{
 		Clock: c.clock, Voters: c.voters, MaxTTL: cfg.MaxTTL,
-		Lane: func(i int) lane.Config { return c.laneConfig(i, nodes[i].String(), nodeTimeout) },
+		Lane: func(i int) lane.Config { return c.laneConfig(i, nodes[i], nodeTimeout) },
 	})
 	// The lanes keep the shorter timeout too, for replacing a dead connection.
 	l := &Locker{core: c, ttl: cfg.TTL, notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}

@@ -167,9 +167,15 @@ func nodeNames(nodes []Node) []string {
 	return names
 }
 
-// laneConfig returns the settings for the lane of node i.
-func (c *core) laneConfig(i int, name string, nodeTimeout time.Duration) lane.Config {
-	cfg, hooks := c.cfg, &pool{group: &c.group, limit: 1}
+// laneConfig returns the settings for the lane of n, which is node i. It also routes the
+// node's own reports to Trace.Node, in order with those of the lane.
+func (c *core) laneConfig(i int, n Node, nodeTimeout time.Duration) lane.Config {
+	cfg, name, hooks := c.cfg, n.String(), &pool{group: &c.group, limit: 1}
+	if r, ok := n.(interface{ OnFailedMove(func(error)) }); ok {
+		r.OnFailedMove(func(why error) {
+			hooks.submit(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: true, Err: why}) })
+		})
+	}
 	config := lane.Config{
 		Clock: c.clock,
 		Drift: cfg.Drift,

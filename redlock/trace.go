@@ -26,7 +26,8 @@ type Trace struct {
 	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
 	// Node is called when a node connects, disconnects, is excluded from voting or fails
-	// its first connection, but not for failed reconnects.
+	// its first connection, but not for failed reconnects. It is also called, with Up and Err
+	// both set, once when a node's host name moves and the Locker cannot follow it.
 	Node func(NodeEvent)
 	// Quarantined is called when a quarantine starts, restarts or is first seen.
 	Quarantined func(QuarantineEvent)
@@ -89,11 +90,14 @@ type ReleaseEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// A NodeEvent reports a change in a node's availability.
+// A NodeEvent reports a change in a node's availability. If Up is true and Err is not nil,
+// the node still votes, but on a server that its host name has left. Other clients may lock
+// on the new one; see
+// https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#moving-to-a-new-server.
 type NodeEvent struct {
 	Node string // name of the node, as returned by Node.String
 	Up   bool   // whether the node is connected and not excluded
-	Err  error  // why the connection failed or ended, or why the node is excluded
+	Err  error  // why the connection failed or ended, why the node is excluded, or why it cannot move
 }
 
 // A QuarantineEvent reports a node's quarantine.

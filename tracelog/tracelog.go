@@ -45,7 +45,7 @@ func Lock(log *slog.Logger) *redlock.Trace {
 		},
 		Node: func(e redlock.NodeEvent) {
 			at := slog.LevelInfo
-			if !e.Up {
+			if !e.Up || e.Err != nil {
 				at = level(e.Err)
 			}
 			// Node events are not tied to a call, so they have no context.

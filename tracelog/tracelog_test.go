@@ -79,6 +79,7 @@ func TestEventLevelsAndAttributes(t *testing.T) {
 		{func() { lock.Released(redlock.ReleaseEvent{Context: ctx}) }, "level=DEBUG msg=release"},
 		{func() { lock.Released(redlock.ReleaseEvent{Err: redlock.ErrLost, Context: ctx}) }, "level=WARN msg=release"},
 		{func() { lock.Node(redlock.NodeEvent{Node: "a:1", Up: true}) }, "level=INFO msg=node node=a:1 up=true\n"},
+		{func() { lock.Node(redlock.NodeEvent{Node: "a:1", Up: true, Err: errors.New("moved")}) }, "level=WARN msg=node node=a:1 up=true err=moved\n"},
 		{func() { lock.Node(redlock.NodeEvent{Node: "a:1", Err: errors.New("EOF")}) }, "level=WARN msg=node node=a:1 up=false err=EOF\n"},
 		{func() {
 			lock.Quarantined(redlock.QuarantineEvent{Node: "a:1", Cause: "data_loss", Why: "lost its data 1ms ago", For: 32 * time.Second})

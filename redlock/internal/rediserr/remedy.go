@@ -30,7 +30,7 @@ var remedies = []struct{ says, remedy string }{
 	{"DENIED", "set a password on the node or, on a trusted network only, run CONFIG SET protected-mode no"},
 	{"BUSY", BusyPasses},
 	{"LOADING", "wait until the node has loaded its data"},
-	{"MASTERDOWN", "replace this replica with an independent master"},
+	{"MASTERDOWN", "replace this replica with an independent master" + SeeMoving},
 	{"CLUSTERDOWN Hash slot not served", "assign all slots to the node: redis-cli --cluster fix HOST:PORT"},
 	{"MISCONF Errors writing to the AOF", "free disk space on the node; writes resume automatically"},
 	{"MISCONF", "check the node's log and disk space; writes resume after a successful BGSAVE"},
@@ -139,7 +139,7 @@ func Restore(commands ...string) string {
 
 // Unblock is like [Restore] for a server that the user may not be able to reconfigure.
 func Unblock(commands ...string) string {
-	return "the server or its provider blocks " + commandNames(commands) + "; lift that if you can, or use another server"
+	return "the server or its provider blocks " + commandNames(commands) + "; lift that if you can, or use another server" + SeeMoving
 }
 
 // commandNames turns commands in ACL notation into a list such as "GET, CLIENT ID".
@@ -150,3 +150,7 @@ func commandNames(commands []string) string {
 // OrBestEffort follows advice that demands Config.Strict or Config.AllowUnidentified, or
 // a change that a server needs to be used with them.
 const OrBestEffort = "; or, if a rare second holder does no harm, set Config.BestEffort (-best-effort) instead"
+
+// SeeMoving follows advice that leads to a new server. Clients that are split between two
+// servers do not exclude each other.
+const SeeMoving = " (to move safely, see https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#moving-to-a-new-server)"

@@ -3,6 +3,7 @@ package redisnode
 import (
 	"context"
 	_ "embed" // for the script
+	"errors"
 	"fmt"
 	"net"
 	"net/http/httptrace"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -22,6 +24,9 @@ import (
 // Config.BestEffort, a connection that carries locks therefore repeats the lookup, and
 // ends once the name leads to another master. The lane then reconnects as after any
 // failover, and Fair's subscription follows the lane.
+//
+// This is a safety net, not a way to migrate. It misses the names of sentinels and seeds,
+// and protects locks only if DNS caches expire in time; see docs/servers.md.
 
 // lookupInterval is the time between lookups. It adds to the overlap of two masters.
 var lookupInterval = 2 * time.Second
@@ -98,8 +103,9 @@ type hostWatch struct {
 	cancel  context.CancelCauseFunc
 
 	// Only run uses the fields below.
-	listed bool         // an answer has had the connection's address, so it is not a tunnel's
-	same   []netip.Addr // addresses that lead to the connection's server, starting with its own
+	reported bool         // the failure of the current move has been reported
+	listed   bool         // an answer has had the connection's address, so it is not a tunnel's
+	same     []netip.Addr // addresses that lead to the connection's server, starting with its own
 }
 
 // newHostWatch returns a watch for c, whose dialer t has traced, or nil if c needs none.
@@ -173,17 +179,19 @@ func (w *hostWatch) hasLeft() bool {
 		return false
 	}
 	if slices.ContainsFunc(answer, func(ip netip.Addr) bool { return slices.Contains(w.same, normalizeIP(ip)) }) {
-		w.listed = true
+		w.listed, w.reported = true, false
 		return false
 	}
 	return w.listed
 }
 
 // confirmMove connects as a new process would. It returns nil unless that reaches a
-// master that may differ from the connection's server.
+// master that may differ from the connection's server, and reports it if that reaches no
+// master at all.
 func (w *hostWatch) confirmMove() *movedError {
 	conn, err := w.node.Connect(w.ctx, w.conn.limit)
 	if err != nil {
+		w.reportFailure(err)
 		return nil
 	}
 	defer conn.Close()
@@ -192,6 +200,7 @@ func (w *hostWatch) confirmMove() *movedError {
 	identified := hasOwnRunID(old) && hasOwnRunID(next.peer)
 	switch {
 	case next.peer.Replica || next.sentinel:
+		w.reportFailure(errors.New("the new server is not a master"))
 		return nil
 	case !identified && slices.Contains(w.same, to):
 		return nil
@@ -203,6 +212,20 @@ func (w *hostWatch) confirmMove() *movedError {
 	}
 	return &movedError{host: w.host, from: w.same[0], to: to, replaced: identified}
 }
+
+// reportFailure reports that cause keeps the connection from following its name. It does
+// so once, until the name has returned to the connection's server.
+func (w *hostWatch) reportFailure(cause error) {
+	if !w.reported && w.ctx.Err() == nil && w.node.onFailedMove != nil {
+		w.reported = true
+		w.node.onFailedMove(fmt.Errorf("host name %s has left %v, but this client cannot follow and still locks there, "+
+			"so a lock can get two holders%s: %w", w.host, w.same[0], rediserr.SeeMoving, cause))
+	}
+}
+
+// OnFailedMove makes the node call report when a connection cannot follow its host name.
+// report must not block. OnFailedMove must be called after [Bind], and before the node is used.
+func (n *redisNode) OnFailedMove(report func(error)) { n.onFailedMove = report }
 
 // hasOwnRunID reports whether p.RunID tells p's process from others.
 func hasOwnRunID(p node.Peer) bool { return p.RunID != "" && !p.Proxied }

@@ -78,6 +78,12 @@ func (h *host) waitLookups(n int32) {
 // cannot share a port themselves.
 func (h *host) serve(ip string, s *redisproc.TestServer) {
 	h.t.Helper()
+	h.relay(ip, s.Addr())
+}
+
+// relay is like serve for the server at addr.
+func (h *host) relay(ip, addr string) {
+	h.t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(ip, h.port))
 	if err != nil {
 		h.t.Skipf("need another loopback address: %v", err)
@@ -88,7 +94,7 @@ func (h *host) serve(ip string, s *redisproc.TestServer) {
 	}
 	acceptAll(h.t, l, func(client net.Conn) {
 		h.accepts.Add(1)
-		server, err := net.Dial("tcp", s.Addr())
+		server, err := net.Dial("tcp", addr)
 		if err != nil {
 			return
 		}

@@ -3,7 +3,9 @@ package redisnode_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,11 +15,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 // With these settings, no lease or quarantine ends during a test.
@@ -75,6 +79,7 @@ type process struct {
 	mu      sync.Mutex // guards the fields below
 	ups     int
 	endings []error
+	stuck   []error // moves that could not be completed
 }
 
 // startProcess returns a process that is connected to n.
@@ -84,9 +89,12 @@ func startProcess(t *testing.T, n redlock.Node, cfg redlock.Config) *process {
 	cfg.Trace = &redlock.Trace{Node: func(e redlock.NodeEvent) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if e.Up {
+		switch {
+		case e.Up && e.Err != nil:
+			p.stuck = append(p.stuck, e.Err)
+		case e.Up:
 			p.ups++
-		} else if p.ups > 0 {
+		case p.ups > 0:
 			p.endings = append(p.endings, e.Err)
 		}
 	}}
@@ -111,6 +119,22 @@ func (p *process) ended() []error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.endings)
+}
+
+// wantReports waits for n reports of moves that could not be completed, checks that there
+// are no more, and returns them.
+func (p *process) wantReports(n int) (reports []error) {
+	p.t.Helper()
+	eventually(p.t, "a report of the move", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		reports = slices.Clone(p.stuck)
+		return len(reports) >= n
+	})
+	if len(reports) > n {
+		p.t.Errorf("got the reports %v, want %d", reports, n)
+	}
+	return reports
 }
 
 func (p *process) acquire(key string) *redlock.Lease {
@@ -336,11 +360,117 @@ func TestConnectionIsKeptUntilNewServerIsUsable(t *testing.T) {
 			fault(h, old)
 			h.waitLookups(8)
 			p.wantStayed(old)
+			if strings.Contains(name, "lookup") || strings.Contains(name, "answer") || name == "name is unknown" {
+				p.wantReports(0)
+			} else {
+				p.wantReports(1)
+			}
 			h.point(newIP)
 			p.waitConnections(2)
 			p.wantQuarantined("k")
 		})
 	}
+}
+
+func TestIncompleteMoveIsReportedOnce(t *testing.T) {
+	h := newHost(t)
+	old, next := h.startPair()
+	next.Do("config", "set", "requirepass", "new")
+	p := startProcess(t, h.node(), bestEffort)
+	for moves := 1; moves <= 2; moves++ {
+		h.point(newIP)
+		report := p.wantReports(moves)[moves-1].Error()
+		for _, want := range []string{h.name + " has left " + oldIP, "NOAUTH", "#moving-to-a-new-server"} {
+			if !strings.Contains(report, want) {
+				t.Errorf("the report %q lacks %q", report, want)
+			}
+		}
+		// A failed lookup does not end the move.
+		h.answerWith(func() ([]string, byte) { return nil, noSuchName })
+		h.waitLookups(3)
+		h.point(newIP)
+		h.waitLookups(6)
+		p.wantReports(moves)
+		p.wantStayed(old)
+		check(t, p.Ready(t.Context()))
+		h.point(oldIP)
+		h.waitLookups(3)
+	}
+}
+
+// Package telemetry takes a node's state from audits.
+func TestAuditShowsIncompleteMove(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	_, next := h.startPair()
+	next.Do("config", "set", "requirepass", "new")
+	p := startProcess(t, h.node(), bestEffort)
+	h.point(newIP)
+	report, err := p.Audit(t.Context())
+	check(t, err)
+	if n := report.Nodes[0]; n.Votes || !strings.Contains(n.WhyNot, "NOAUTH") {
+		t.Errorf("got %+v, want a node that rejects new connections", n)
+	}
+}
+
+func TestMoveToSentinelIsReported(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	old, _ := h.startPair()
+	group, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{Replicas: -1, DownAfter: time.Hour})
+	check(t, err)
+	t.Cleanup(func() { group.Close() })
+	h.relay(thirdIP, group.SentinelAddrs()[0])
+	p := startProcess(t, h.node(), bestEffort)
+	h.point(thirdIP)
+	if report := p.wantReports(1)[0]; !strings.Contains(report.Error(), "not a master") {
+		t.Errorf("got the report %q, want one about a server that is not a master", report)
+	}
+	p.wantStayed(old)
+}
+
+func TestCloseDuringMoveReportsNothing(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	h.startPair()
+	l, err := net.Listen("tcp", net.JoinHostPort(thirdIP, h.port))
+	check(t, err)
+	defer l.Close()
+	p := startProcess(t, h.node(), bestEffort)
+	h.point(thirdIP)
+	silent, err := l.Accept()
+	check(t, err)
+	defer silent.Close()
+	check(t, p.Close(t.Context()))
+	p.wantReports(0)
+}
+
+// A process can get the old address for one DNS TTL after another has reached the new
+// server. It leaves after that lookup, a pause, another lookup and a connection. Its last
+// lease must then expire within the new server's quarantine, which is at least MaxTTL.
+func TestManualGivesLongestDNSTTL(t *testing.T) {
+	manual, err := os.ReadFile("../../../docs/servers.md")
+	check(t, err)
+	bubble.Test(t, func(t *testing.T) {
+		locker := redlocktest.NewNodes(1).Locker(t, redlock.Config{Strict: true})
+		lease, err := locker.Acquire(t.Context(), "k")
+		check(t, err)
+		ttl := lease.Remaining().Round(time.Second)
+		maxTTL := ttl
+		for lease.Extend(t.Context(), maxTTL+time.Second) == nil {
+			maxTTL += time.Second
+		}
+		longest := maxTTL - ttl - redisnode.DefaultLookupInterval - 3*redisnode.DialTimeout
+		text := strings.Join(strings.Fields(string(manual)), " ")
+		for _, want := range []string{
+			fmt.Sprintf("The defaults tolerate a DNS TTL of %v s", longest.Seconds()),
+			fmt.Sprintf("every %v s", redisnode.DefaultLookupInterval.Seconds()),
+		} {
+			if !strings.Contains(text, want) {
+				t.Errorf("the manual lacks %q", want)
+			}
+		}
+	})
 }
 
 func TestCloseInterruptsLookup(t *testing.T) {

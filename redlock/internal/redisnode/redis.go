@@ -58,6 +58,7 @@ type redisNode struct {
 	group                         // zero for a node that New created
 
 	onClusterInfo func(fields map[string]string) // may be nil
+	onFailedMove  func(error)                    // may be nil
 }
 
 // OnClusterInfo makes each handshake with a server in cluster mode call observe with the
