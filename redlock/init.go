@@ -26,8 +26,9 @@ var errMarkerRaced = errors.New("a running client has just written the marker ke
 // clients', except that Strict is implied. With BestEffort, Init only validates them.
 //
 // Init is optional. Never call it at program start: nodes that have just lost their locks
-// look new. See
-// https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#strict.
+// look new. Nor call it on a new server while clients still lock on the old one. See
+// https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#strict and
+// https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#moving-to-a-new-server.
 //
 // It writes nothing unless every node replies and is eligible to vote, and is safe to
 // retry. Invalid arguments return [ErrInvalid], and cancellation ctx's error.

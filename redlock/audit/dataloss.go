@@ -36,7 +36,7 @@ func (r Rules) checkEviction(a Answer, add addFunc) {
 		add(Warning, "evicts keys when its memory is full (%s), so two clients could hold the same lock: %s", settings, a.evictionFix())
 	case p.EvictionUnknown && !p.Replica && (r.Anonymous || !r.Strict && f.RefusedInfo == ""):
 		add(Warning, "does not report its eviction policy; if it evicts keys, as ElastiCache Serverless and Garnet do, "+
-			"two clients could hold the same lock: make sure that it does not, keep its memory well below the limit, or use another server")
+			"two clients could hold the same lock: make sure that it does not, keep its memory well below the limit, or use another server"+rediserr.SeeMoving)
 	}
 }
 
@@ -46,10 +46,10 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 	if f.Role != "" && f.Role != "master" || a.hidesProcess() || f.RefusedInfo != "" { // see checkIdentity
 		return
 	}
-	const noReplicas = "use three independent masters without replicas"
+	const noReplicas = "use three independent masters without replicas" + rediserr.SeeMoving
 	strictFix := "set Config.Strict on all clients"
 	if protocol.IsOutdated(f.RedisVersion) {
-		strictFix = "make sure that no replica is promoted, or move to Redis 6.2.7 or later and set Config.Strict"
+		strictFix = "make sure that no replica is promoted, or move to Redis 6.2.7 or later and set Config.Strict" + rediserr.SeeMoving
 	}
 	strictFix += rediserr.OrBestEffort
 	isolation := time.Duration(f.IsolationS * float64(time.Second))

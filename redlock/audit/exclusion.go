@@ -104,9 +104,9 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	case f.Loading:
 		return &exclusion{why: "is loading its data", fix: "wait; it rejects lock commands until loading finishes"}
 	case f.Role == "sentinel":
-		fix := "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master" + rediserr.OrBestEffort
+		fix := "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master" + rediserr.SeeMoving + rediserr.OrBestEffort
 		if r.Strict || r.BestEffort {
-			fix = "use a redis+sentinel:// URL, or the address of an independent master"
+			fix = "use a redis+sentinel:// URL, or the address of an independent master" + rediserr.SeeMoving
 		}
 		return &exclusion{why: "is a sentinel", fix: fix}
 	case errors.As(elected, &barred):
@@ -177,12 +177,12 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 	case e.Bar == protocol.SameServer:
 		return &exclusion{
 			why: "is the same server as " + e.Twin,
-			fix: "replace one of the two addresses with an independent server on every client; a server has only one vote",
+			fix: "replace one of the two addresses with an independent server on every client; a server has only one vote" + rediserr.SeeMoving,
 		}
 	case e.Bar == protocol.Member:
 		return &exclusion{why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes), fix: protocol.ClusterFix(r.Rules)}
 	case e.Bar == protocol.Replica:
-		return &exclusion{why: "is a replica", fix: "replace it with an independent master; a replica lags behind and can miss locks"}
+		return &exclusion{why: "is a replica", fix: "replace it with an independent master; a replica lags behind and can miss locks" + rediserr.SeeMoving}
 	case e.Bar != protocol.Unidentified:
 		return &exclusion{why: "is " + e.Error()}
 	case r.Strict && shortensTTLs(f): // Config.AllowUnidentified would not help

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -31,7 +32,8 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 		if r.BestEffort { // the checks below show whether locking works
 			severity = Note
 		}
-		add(severity, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)", f.Server, f.Version)
+		add(severity, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)"+rediserr.SeeMoving,
+			f.Server, f.Version)
 	}
 	r.checkPermissions(a, add)
 	r.checkScripts(a, add)
@@ -163,9 +165,9 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 		if report.Nodes[0].Facts.ClusterShards >= len(keyname.Shards) {
 			fix += ", as do three shards of this cluster (FromShards, or shards=3 in the URL); all clients must switch together"
 		}
-		add(Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix)
+		add(Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix+rediserr.SeeMoving)
 	case n == 1:
-		add(Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two")
+		add(Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two"+rediserr.SeeMoving)
 	case n == 2:
 		add(Note, "with two nodes, both are needed: add a third to tolerate one failure")
 	case n%2 == 0:

@@ -57,7 +57,7 @@ func (a Answer) identityFix() string {
 	if slices.Contains(a.Facts.Refused, "info") {
 		return a.permissionFix("info")
 	}
-	return "bypass any proxy that filters INFO, or use a server that reports a run_id"
+	return "bypass any proxy that filters INFO, or use a server that reports a run_id" + rediserr.SeeMoving
 }
 
 // evictionFix returns advice on turning eviction off.
@@ -69,7 +69,7 @@ func (a Answer) evictionFix() string {
 }
 
 // lastResort is the fix for a risk that no setting removes.
-const lastResort = "if that matters, use another server, or protect the data with a database constraint"
+const lastResort = "if that matters, use another server" + rediserr.SeeMoving + ", or protect the data with a database constraint"
 
 // latencyFix is the fix for a node that replies too slowly.
-const latencyFix = "raise NodeTimeout, up to a quarter of the TTL, or move the node closer"
+const latencyFix = "raise NodeTimeout, up to a quarter of the TTL, or move the node closer" + rediserr.SeeMoving

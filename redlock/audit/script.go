@@ -9,7 +9,7 @@ import (
 )
 
 // scriptFix is the fix for a script that fails for an unknown reason.
-const scriptFix = "allow the lock's Lua scripts and the commands in them, or use another server"
+const scriptFix = "allow the lock's Lua scripts and the commands in them, or use another server" + rediserr.SeeMoving
 
 // fencingExclusion returns the exclusion for a node on which a fenced acquire fails,
 // or nil.
@@ -20,7 +20,7 @@ func (a Answer) fencingExclusion() *exclusion {
 	}
 	fix := scriptFix
 	if scripts["extend"] == "" && scripts["release"] == "" {
-		fix = "unset Config.Fenced, or use a server whose scripts may call TIME"
+		fix = "unset Config.Fenced, or use a server whose scripts may call TIME" + rediserr.SeeMoving
 	}
 	return &exclusion{
 		why: "cannot run the script that issues fencing tokens (" + scripts["acquire"] + ")",
@@ -50,12 +50,13 @@ func (r Rules) checkScripts(a Answer, add addFunc) {
 	queue, notify := f.RefusedScripts["queue"], f.RefusedScripts["notify"]
 	switch {
 	case queue != "":
-		fix := "unset Config.Fair, or use another server"
+		fix := "unset Config.Fair, or use another server" + rediserr.SeeMoving
 		if strings.Contains(queue, "undeclared key") {
 			fix = "start Dragonfly with --default_lua_flags=allow-undeclared-keys, or unset Config.Fair"
 		}
 		add(Problem, "cannot keep the queues of Config.Fair (%s), so waiters are not served in order: %s", queue, fix)
 	case notify != "" && !f.RefusedChannel && !slices.Contains(f.Refused, "publish"): // see checkFair
-		add(Warning, "cannot notify the waiters of Config.Fair (%s); order holds, but waiters poll: allow PUBLISH in scripts, or use another server", notify)
+		add(Warning, "cannot notify the waiters of Config.Fair (%s); order holds, but waiters poll: "+
+			"allow PUBLISH in scripts, or use another server"+rediserr.SeeMoving, notify)
 	}
 }

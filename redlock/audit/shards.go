@@ -28,7 +28,7 @@ func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
 }
 
 // shardFix avoids the outages of shards under Config.Strict without administering the cluster.
-const shardFix = "use one slot of the cluster and two small servers as the three nodes (all clients must switch together)" + rediserr.OrBestEffort
+const shardFix = "use one slot of the cluster and two small servers as the three nodes, after stopping all clients" + rediserr.SeeMoving + rediserr.OrBestEffort
 
 // checkSharedMasters adds a warning for each slot that must move to another master.
 func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {

@@ -49,7 +49,7 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	}
 	fix := r.UnusedFix()
 	if protocol.IsShortened(a.Marker) {
-		fix += "; if the server shortens the TTL of the next marker too, use another server, or unset Strict" + rediserr.OrBestEffort
+		fix += "; if the server shortens the TTL of the next marker too, use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort
 	}
 	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }

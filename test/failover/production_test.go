@@ -69,7 +69,7 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 		check(strings.Replace(doctor, "-strict", "-best-effort", 1), cli.ExitOK, "verdict: fine")
 		must(t, open(cfg).TryDo(ctx, "k", doNothing))
 
-		check(doctor, cli.ExitProblems, `"lock:", start one; the quarantine ends by itself 32s later`)
+		check(doctor, cli.ExitProblems, `"lock:", the quarantine ends by itself 32s after that`)
 		cfg.BestEffort, cfg.Strict = false, true
 		l := open(cfg)
 		err := l.TryDo(ctx, "k", doNothing)

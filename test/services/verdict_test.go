@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -198,6 +199,12 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 		if s.blocked["CONFIG"]+s.blocked["CONFIG GET"] != "" && (strings.Contains(f.Text, "CONFIG SET") || strings.Contains(f.Text, "rename-command")) {
 			t.Errorf("this advice cannot be followed on the service: %v", f)
 		}
+		if changesServers.MatchString(f.Text) && !strings.Contains(f.Text, movingGuide) {
+			t.Errorf("this finding does not link to the procedure for moving: %v", f)
+		}
+		if strings.Contains(f.Text, "put a hash tag") && !strings.Contains(f.Text, "stop all clients") {
+			t.Errorf("this finding renames keys under running clients: %v", f)
+		}
 		if demandsSetting(f.Text) {
 			t.Errorf("this finding does not name BestEffort: %v", f)
 		}
@@ -211,6 +218,9 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	}
 	if err != nil && demandsSetting(err.Error()) {
 		t.Errorf("this error does not name BestEffort: %v", err)
+	}
+	if err != nil && changesServers.MatchString(err.Error()) && !strings.Contains(err.Error(), movingGuide) {
+		t.Errorf("this error does not link to the procedure for moving: %v", err)
 	}
 	if own, err := l.Audit(t.Context()); err != nil || own.QuorumMayVote != report.QuorumMayVote {
 		t.Errorf("Locker.Audit returned %+v, %v, but Audit found\n%s", own, err, got)
@@ -233,6 +243,11 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	}
 	return got
 }
+
+const movingGuide = "docs/operations.md#moving-to-a-new-server"
+
+// changesServers matches advice that leads to a new endpoint.
+var changesServers = regexp.MustCompile(`another server|use a server|independent (master|server|node)|move to Redis|3 nodes tolerate`)
 
 // demandsSetting reports whether text asks for Strict or AllowUnidentified, and does not name
 // the alternative.

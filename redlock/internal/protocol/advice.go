@@ -4,17 +4,20 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // UnusedFix explains what to do about a node on which no client has written a marker. It
-// names the prefix, because a forgotten or misspelled one has no marker either.
+// names the prefix, because a forgotten or misspelled one has no marker either. It does not
+// suggest starting a client: that would use up the quarantine that protects a later move.
 func (r Rules) UnusedFix() string {
 	prefix := "no key prefix"
 	if r.KeyPrefix != "" {
 		prefix = fmt.Sprintf("the key prefix %q", r.KeyPrefix)
 	}
-	return fmt.Sprintf("if your clients use %s, start one; the quarantine ends by itself %v later", prefix, r.Quarantine())
+	return fmt.Sprintf("if your clients use %s, the quarantine ends by itself %v after that; "+
+		"while any of them locks on a server that this one replaces, let none connect here"+rediserr.SeeMoving, prefix, r.Quarantine())
 }
 
 // MaxTTLFix explains how to resolve a difference that [Rules.OtherMaxTTL] has found.

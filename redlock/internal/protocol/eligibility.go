@@ -55,7 +55,7 @@ func (r Rules) checkVoter(p node.Peer) error {
 	case r.BestEffort:
 	case r.Strict && IsOutdated(p.Version):
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
-			"upgrade the server if you can, or unset Strict and use independent masters without replicas" + rediserr.OrBestEffort}
+			"upgrade the server if you can, or unset Strict and use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}
 	case r.Strict && p.Eviction != "":
 		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + EvictionFix(p) + rediserr.OrBestEffort}
 	case r.Strict && p.Failover && p.Proxied && p.RunID == "":
@@ -66,7 +66,7 @@ func (r Rules) checkVoter(p node.Peer) error {
 			infoFix(p) + ", or " + AllowFix(r, p) + unidentifiedReason(p) + rediserr.OrBestEffort}
 	case r.Strict && !r.Anonymous && (p.Proxied || p.EvictionUnknown):
 		return &BarredError{Bar: Unverifiable, why: "it " + describeUnreported(p) + ", and two clients could hold the same lock: " +
-			"use another server or, to accept that, " + AllowFix(r, p) + rediserr.OrBestEffort}
+			"use another server" + rediserr.SeeMoving + " or, to accept that, " + AllowFix(r, p) + rediserr.OrBestEffort}
 	case r.needsHashTag(p):
 		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and the marker of Config.Strict covers only one: " + hashTagFix}
 	}

@@ -92,7 +92,7 @@ func IsShortened(found node.Marker) bool {
 
 // ErrShortMarker excludes a node that does not keep the TTL of a marker.
 var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
-	"so Config.Strict cannot detect a loss of data: use another server, or unset Strict" + rediserr.OrBestEffort}
+	"so Config.Strict cannot detect a loss of data: use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort}
 
 // CheckWritten returns [ErrShortMarker] if a node has stored the new marker next
 // without its TTL. found is the marker that the node reported right after the write.

@@ -71,8 +71,8 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 		return nil, err
 	}
 	if n.needsTag && !b.OneSlot {
-		return nil, errors.New("a cluster needs a hash tag in Config.KeyPrefix, such as {locks}:, to keep all keys in one slot (stop all clients before you add one); " +
-			"or use FromShards (shards=3 in a URL), which needs none and keeps locking during a failover")
+		return nil, errors.New("a cluster needs a hash tag in Config.KeyPrefix, such as {locks}:, to keep all keys in one slot " +
+			"(stop all clients before you add one); or use FromShards (shards=3 in a URL), which needs none and keeps locking during a failover")
 	}
 	if n.isShard() && !keyname.CanPrecedeTag(b.KeyPrefix) {
 		return nil, fmt.Errorf("Config.KeyPrefix is %q, but shards add their own hash tags: remove the braces, "+
