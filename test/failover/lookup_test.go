@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -112,6 +113,37 @@ func TestLockingOutlastsDroppedSentinelConnections(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A master that is busy accepts connections, but completes no TLS handshake.
+func TestBusySentinelMasterGetsOneHandshake(t *testing.T) {
+	ctx := scenario(t)
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{TLS: true, Replicas: -1, DownAfter: never})
+	master := g.master(ctx, t, nil)
+	admin := connectWith(t, master, "", g.TLSConfig())
+	cfg := redlock.Config{BestEffort: true, TTL: time.Minute, MaxTTL: time.Minute, NodeTimeout: 10 * time.Second}
+	for name, newClient := range sentinelClients {
+		o := g.options()
+		o.DialTimeout, o.PoolSize = time.Minute, 20
+		client := newClient(o)
+		n := fromClient(t, client)
+		must(t, client.Ping(ctx).Err())
+		// A lookup that takes over 50 ms is repeated, so a busy machine can add handshakes.
+		fewest := math.MaxInt
+		for try := 0; try < 5 && fewest > 1; try++ {
+			before := countConnections(ctx, t, admin)
+			must(t, master.Stop())
+			l := newLocker(t, cfg, n)
+			pause(ctx, 1500*time.Millisecond)
+			must(t, master.Cont())
+			lockOnce(ctx, t, l)
+			closeLocker(l)
+			fewest = min(fewest, countConnections(ctx, t, admin)-before)
+		}
+		if fewest != 1 {
+			t.Errorf("%s: got %d handshakes, want 1", name, fewest)
+		}
+	}
 }
 
 // The Locker has the settings of docs/jobs.md, and the client those of docs/production.md.

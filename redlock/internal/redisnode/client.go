@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http/httptrace"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -55,6 +56,11 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 func sentinelDialer(opts *redis.Options) dialFunc {
 	dial, spare := opts.Dialer, newSpareCalls(opts.PoolSize, opts.MaxActiveConns)
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		// Once a call connects, it has the sentinels' answer, and more calls would only burden
+		// a slow master. Despite its name, httptrace reports on every net.Dialer.
+		ctx, stopHedging := context.WithCancel(ctx)
+		defer stopHedging()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { stopHedging() }})
 		conn, err := hedge(ctx, spare,
 			func(ctx context.Context) (net.Conn, error) { return dial(ctx, network, addr) },
 			func(late net.Conn) { late.Close() })

@@ -9,8 +9,8 @@ import (
 // covers two rounds of a Sentinel client's default timeouts and retries.
 const clientPatience = time.Minute
 
-// maxHedgedCalls limits the load on the sentinels when something else is slow, such as a
-// master that drops connection requests.
+// maxHedgedCalls limits the load on sentinels that are merely slow, and on a slow master if
+// the application's Dialer ignores its context.
 const maxHedgedCalls = 16
 
 // spareCalls is a semaphore for the calls that hedge makes besides the first.
