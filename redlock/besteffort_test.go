@@ -218,4 +218,10 @@ func TestBestEffortResendsReleaseWithRedirectedAcquire(t *testing.T) {
 			t.Errorf("%v: got %+v, want the connection's error, %v", op.Kind, op.Reply, err)
 		}
 	}
+	// A distant node may have more flights under way.
+	later := flightOf(releaseOp("other", "token"))
+	conn.Send(t.Context(), later)
+	if !flight[1].Reply.Nothing || !later[0].Reply.Nothing {
+		t.Errorf("got %+v and %+v, want releases that had no effect", flight[1].Reply, later[0].Reply)
+	}
 }

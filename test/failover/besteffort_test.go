@@ -139,3 +139,29 @@ func TestBestEffortAuditAgreesOnEachClusterMember(t *testing.T) {
 		}
 	}
 }
+
+// The old master redirects the release, so only its second copy can have deleted the key.
+func TestBestEffortReportsLossAfterRedirectedRelease(t *testing.T) {
+	for name, c := range map[string]struct {
+		change []any // what happens to the key on the new master
+		want   error
+	}{
+		"kept":    {[]any{"exists", prefix + "k"}, nil},
+		"gone":    {[]any{"del", prefix + "k"}, redlock.ErrLost},
+		"foreign": {[]any{"set", prefix + "k", "another holder"}, redlock.ErrLost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx := bestEffortScenario(t)
+			shards := startCluster(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: never})
+			next := shards.otherMaster(shards.master(ctx, t, nil))
+			cfg := redlock.Config{BestEffort: true, KeyPrefix: prefix, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: 10 * time.Second}
+			err := newLocker(t, cfg, fromURL(t, shards.url())).Do(ctx, "k", func(context.Context, *redlock.Lease) error {
+				must(t, shards.MoveSlot(ctx, prefix, next))
+				return connect(t, next).Do(ctx, c.change...).Err()
+			})
+			if !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+		})
+	}
+}

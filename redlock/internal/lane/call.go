@@ -24,6 +24,7 @@ type Call struct {
 	state   callState
 	over    bool // must not be resent
 	again   bool // has been queued for resending
+	refused bool // its first copy certainly had no effect
 	cleanup bool // a cleanup release created by the lane
 	reply   *node.Reply
 }

@@ -174,6 +174,7 @@ func (l *Lane) finishFlight(f *flight, err error) {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
 		if err != nil && c.shouldResend(reply, err) {
+			c.refused = reply.Nothing
 			l.unanswered = append(l.unanswered, c)
 		} else {
 			l.finishCall(c, reply, err != nil, at)
@@ -195,7 +196,7 @@ func (l *Lane) finishFlight(f *flight, err error) {
 func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Duration) {
 	c.state = answered
 	cutOff := ended && reply.Vote == quorum.Unknown
-	if c.again {
+	if c.again && !c.refused {
 		adjustResentReply(c.Op, reply)
 	}
 	c.reply = stableReply(reply)

@@ -214,14 +214,16 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*n
 	})
 	for _, op := range flight[read:] {
 		if op.Reply.Vote == quorum.Pending {
-			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
+			// If an earlier flight was redirected, so was this one.
+			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: op.Kind == node.OpRelease && isRedirect(err)}
 		}
 	}
 	if c.bestEffort {
 		// Resend all of them, as if the connection had ended there. A replica may have
 		// answered a release, which would then precede the second copy of its acquire.
 		for _, op := range redirected {
-			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
+			rejected := op.Reply.Vote == quorum.Denied || rejectedBeforeRun(op.Reply.Err)
+			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: op.Kind == node.OpRelease && rejected}
 		}
 	}
 	return again, err
