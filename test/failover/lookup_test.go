@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math"
@@ -120,25 +121,31 @@ func TestBusySentinelMasterGetsOneHandshake(t *testing.T) {
 	ctx := scenario(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{TLS: true, Replicas: -1, DownAfter: never})
 	master := g.master(ctx, t, nil)
-	admin := connectWith(t, master, "", g.TLSConfig())
 	cfg := redlock.Config{BestEffort: true, TTL: time.Minute, MaxTTL: time.Minute, NodeTimeout: 10 * time.Second}
 	for name, newClient := range sentinelClients {
 		o := g.options()
 		o.DialTimeout, o.PoolSize = time.Minute, 20
+		var handshakes atomic.Int64 // the server does not count those that the client abandons
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == master.Addr() {
+				handshakes.Add(1)
+			}
+			return (&tls.Dialer{Config: o.TLSConfig}).DialContext(ctx, network, addr)
+		}
 		client := newClient(o)
 		n := fromClient(t, client)
 		must(t, client.Ping(ctx).Err())
 		// A lookup that takes over 50 ms is repeated, so a busy machine can add handshakes.
 		fewest := math.MaxInt
 		for try := 0; try < 5 && fewest > 1; try++ {
-			before := countConnections(ctx, t, admin)
+			handshakes.Store(0)
 			must(t, master.Stop())
 			l := newLocker(t, cfg, n)
 			pause(ctx, 1500*time.Millisecond)
 			must(t, master.Cont())
 			lockOnce(ctx, t, l)
 			closeLocker(l)
-			fewest = min(fewest, countConnections(ctx, t, admin)-before)
+			fewest = min(fewest, int(handshakes.Load()))
 		}
 		if fewest != 1 {
 			t.Errorf("%s: got %d handshakes, want 1", name, fewest)
@@ -309,10 +316,13 @@ func TestSeedThatJoinsAnotherClusterIsNotPreferred(t *testing.T) {
 	held, err := newLocker(t, cfg, n).Acquire(ctx, "k")
 	must(t, err)
 	held.KeepAlive()
+	used := redis.NewClusterClient(&redis.ClusterOptions{Addrs: slices.Clone(seeds), Dialer: client.Options().Dialer})
+	must(t, used.Set(ctx, "k", 1, 0).Err())
 	current.Store(1)
 	for range 5 {
 		checkExcluded(ctx, t, cfg, n, held)
 	}
+	checkExcluded(ctx, t, cfg, fromClient(t, used), held) // only the client knows the members
 	// The members answer, but name no master.
 	for _, s := range clusters[0].Members() {
 		must(t, connect(t, s).ClusterDelSlots(ctx, redisproc.KeySlot(prefix)).Err())

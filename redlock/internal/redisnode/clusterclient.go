@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
@@ -18,49 +17,22 @@ import (
 )
 
 // fromClusterClient returns a node for a master that d finds in the cluster behind c.
-func fromClusterClient(c clusterClient, d *clientDirectory) *redisNode {
+func fromClusterClient(c clusterClient, d *directory) *redisNode {
 	opts := c.Options()
 	n := newNode(&redis.Options{DialTimeout: opts.DialTimeout})
 	n.opts.DialTimeout = max(n.opts.DialTimeout, 2*n.opts.DialTimeout) // for the lookup and the connection, unless that overflows
-	n.discovery, n.name, n.needsTag, n.findMaster = viaCluster, viaCluster, true, d.findMaster
+	n.discovery, n.name, n.needsTag, n.directory, n.findMaster = viaCluster, viaCluster, true, d, d.findMaster
 	if len(opts.Addrs) > 0 {
 		n.name += ":" + opts.Addrs[0]
 	}
 	return n
 }
 
-// A clientDirectory is the directory of the cluster behind a client. It sends nothing
-// through that client, which asks one server at a time and waits for each to time out.
-type clientDirectory struct {
-	directory
-	client clusterClient
-}
-
-func newClientDirectory(c clusterClient) *clientDirectory {
-	opts := c.Options()
-	return &clientDirectory{directory{seeds: slices.Clone(opts.Addrs), servers: &memberOptions{cluster: opts}, ask: askAsClient}, c}
-}
-
-// findMaster implements group.findMaster. Like the client, it returns to the seeds only
-// if no member answers, because a former member's address may lead to another cluster.
-func (d *clientDirectory) findMaster(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
-	members := slices.Concat(d.knownMembers(), d.cachedMembers())
-	seeds := slices.DeleteFunc(slices.Clone(d.seeds), func(seed string) bool { return slices.Contains(members, seed) })
-	var failure error
-	for _, addrs := range [][]string{members, seeds} {
-		if len(addrs) == 0 {
-			continue
-		}
-		master, listed, err := d.lookUp(ctx, n, addrs, limit)
-		if err == nil {
-			return new(d.options(master)), nil
-		}
-		failure = redisaddr.ChooseFailure(failure, err)
-		if listed || ctx.Err() != nil {
-			break
-		}
-	}
-	return nil, cmp.Or(failure, errors.New("the client has no addresses: set ClusterOptions.Addrs"))
+// newClientDirectory returns the directory of the cluster behind c. It sends nothing through
+// c, which asks one server at a time and waits for each to time out.
+func newClientDirectory(c clusterClient) *directory {
+	servers := &memberOptions{cluster: c.Options(), byAddr: map[string]redis.Options{}}
+	return &directory{seeds: slices.Clone(c.Options().Addrs), client: c, servers: servers, ask: askAsClient}
 }
 
 // cacheOnly returns a context with which a cluster client answers from its cached slot
@@ -71,38 +43,32 @@ func cacheOnly() context.Context {
 	return ctx
 }
 
-// cachedMembers returns the addresses in the client's slot map, if it has loaded one.
-func (d *clientDirectory) cachedMembers() (addrs []string) {
-	if len(d.seeds) == 0 {
+// cachedMembers returns the addresses in the slot map of d's client, if there is one.
+func (d *directory) cachedMembers() (addrs []string) {
+	if d.client == nil {
 		return nil
 	}
-	var mu sync.Mutex // guards cached
-	var cached []*redis.Options
+	var mu sync.Mutex // guards addrs
 	d.client.ForEachShard(cacheOnly(), func(_ context.Context, member *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
-		cached = append(cached, member.Options())
-		return nil
-	})
-	for _, opts := range cached {
 		// NewClient may have rewritten Addr, so look for the address that it was given.
+		opts := member.Options()
 		candidates := append(slices.Clip(d.seeds), resolveAsClient(opts.NodeAddress, d.seeds[0]))
 		if i := slices.IndexFunc(candidates, func(addr string) bool { return d.options(addr).Addr == opts.Addr }); i >= 0 {
 			d.servers.set(candidates[i], opts)
 			addrs = append(addrs, candidates[i])
 		}
-	}
+		return nil
+	})
 	return addrs
 }
 
 // askAsClient implements directory.ask for a cluster client.
-func askAsClient(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, err error) {
-	master, members, err = c.locateKey(ctx, addr, key)
+func askAsClient(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, err error) {
+	master, members, err = c.locateKey(ctx, addr, key, resolveAsClient)
 	if len(members) == 0 && c.isStandalone() { // a proxy may list the members of a cluster without being one
 		return "", nil, errors.New("server has cluster support disabled: use redis.NewClient")
-	}
-	for i, member := range members {
-		members[i] = resolveAsClient(member, addr)
 	}
 	return resolveAsClient(master, addr), members, err
 }
@@ -154,20 +120,13 @@ func (m *memberOptions) get(addr string) redis.Options {
 	if m.cluster.NewClient != nil {
 		opts = m.cluster.NewClient(opts).Options()
 	}
-	return m.setLocked(addr, opts)
+	m.byAddr[addr] = connOptions(opts)
+	return m.byAddr[addr]
 }
 
 // set replaces the options for addr with those that the client uses now.
 func (m *memberOptions) set(addr string, opts *redis.Options) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.setLocked(addr, opts)
-}
-
-func (m *memberOptions) setLocked(addr string, opts *redis.Options) redis.Options {
-	if m.byAddr == nil {
-		m.byAddr = map[string]redis.Options{}
-	}
 	m.byAddr[addr] = connOptions(opts)
-	return m.byAddr[addr]
 }

@@ -32,6 +32,8 @@ type group struct {
 	unsupported error  // why the node can never be used
 	loginFix    string // where the master's credentials belong, if that is not obvious
 
+	directory *directory // where findMaster looks; nil if it asks a client
+
 	// findMaster returns the options for a connection to the current master. If it
 	// is nil, the node's own options lead there.
 	findMaster func(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error)

@@ -6,9 +6,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -49,15 +51,7 @@ func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *re
 	}
 	n := newNode(opts)
 	n.discovery, n.name, n.failsOver, n.fromURL = discovery, name, true, true
-	n.findMaster = func(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
-		master, _, err := d.lookUp(ctx, n, slices.Concat(d.seeds, d.knownMembers()), limit)
-		if err != nil {
-			return nil, err
-		}
-		opts := n.opts
-		opts.Addr = master
-		return &opts, nil
-	}
+	n.directory, n.findMaster = d, d.findMaster
 	return n
 }
 
@@ -65,7 +59,7 @@ func fromSentinels(o *redis.FailoverOptions) *redisNode {
 	sentinel, master := redisaddr.SentinelOptions(o)
 	sentinel.DisableIdentity = true
 	master.DisableIdentity, master.IdentitySuffix = o.DisableIdentity, o.IdentitySuffix
-	ask := func(ctx context.Context, c *redisConn, _, _ string) (string, []string, error) {
+	ask := func(ctx context.Context, c *redisConn, _, _ string) (string, memberList, error) {
 		addr, err := redisaddr.AskSentinel(ctx, c.conn, o.MasterName)
 		if rediserr.Of(err) == rediserr.Unknown {
 			err = errors.New("server is not a sentinel: list the sentinels, usually on port 26379, or use redis://")
@@ -91,35 +85,43 @@ func fromCluster(o *redis.ClusterOptions) *redisNode {
 }
 
 // askClusterMember implements directory.ask for a cluster's URL.
-func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, _ error) {
+func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, _ error) {
 	// Independent servers would each claim the key. One that hides its mode by denying
 	// INFO cannot vote.
 	if c.isStandalone() {
 		return "", nil, errors.New("server is not in cluster mode: use redis:// for a single server, or redis+sentinel:// for a sentinel")
 	}
-	return c.locateKey(ctx, addr, key)
+	return c.locateKey(ctx, addr, key, redisaddr.ResolveMember)
 }
 
 // isStandalone reports whether the server has said that it is not in cluster mode.
 func (c *redisConn) isStandalone() bool { return c.peer.RunID != "" && c.peer.ClusterNodes == 0 }
 
-// locateKey finds the master of key from the redirection of a read, or that of a shard
-// from the slot map. c is connected to the cluster member at addr.
-func (c *redisConn) locateKey(ctx context.Context, addr, key string) (master string, members []string, _ error) {
+// readSlotMap returns the master of c's keys and the cluster's members, or nothing if the
+// server does not list them. resolve converts the server's addresses.
+func (c *redisConn) readSlotMap(ctx context.Context, addr string, resolve func(addr, replied string) string) (master string, _ memberList) {
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
 	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
+	members, own := memberList{}, keySlot(c.keys.slotKey())
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
-			members = append(members, redisaddr.ResolveMember(member.Addr, addr))
+			members[resolve(member.Addr, addr)] = member.ID
 		}
-		if c.keys.IsShard() && slot.Start <= c.keys.Slot && c.keys.Slot <= slot.End && len(slot.Nodes) > 0 {
-			master = redisaddr.ResolveMember(slot.Nodes[0].Addr, addr)
+		if slot.Start <= own && own <= slot.End && len(slot.Nodes) > 0 {
+			master = resolve(slot.Nodes[0].Addr, addr)
 		}
 	}
+	return master, members
+}
+
+// locateKey finds the master of key from the redirection of a read, or that of a shard
+// from the slot map. c is connected to the cluster member at addr.
+func (c *redisConn) locateKey(ctx context.Context, addr, key string, resolve func(addr, replied string) string) (string, memberList, error) {
+	listed, members := c.readSlotMap(ctx, addr, resolve)
 	// A cluster rejects reads while it replaces any master. A lookup that depended on them
 	// would go on to ask the failed server, and keep a healthy shard waiting for it.
-	if master != "" {
-		return master, members, nil
+	if listed != "" && c.keys.IsShard() {
+		return listed, members, nil
 	}
 	master, err := redisaddr.AskMember(ctx, c.conn, addr, key)
 	return master, members, err
@@ -130,13 +132,13 @@ type directory struct {
 	seeds    []string
 	opts     redis.Options  // for connections to those servers
 	servers  *memberOptions // replaces opts, unless it is nil
+	client   clusterClient  // nil for a URL
 	loginFix string         // like group.loginFix, for those servers
 	// ask queries the server at addr for the master of key. It may also return the
-	// addresses of more servers to ask in the future.
-	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, err error)
+	// members of that server's cluster.
+	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, err error)
 
-	mu      sync.Mutex // guards members
-	members []string   // from the latest reply that had any
+	members atomic.Value // the latest memberList that was believed, if any
 }
 
 // options returns the options for a connection to the server at addr.
@@ -149,31 +151,71 @@ func (d *directory) options(addr string) redis.Options {
 	return opts
 }
 
-func (d *directory) knownMembers() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.members
+// findMaster implements group.findMaster.
+func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
+	if len(d.seeds) == 0 {
+		return nil, errors.New("the client has no addresses: set ClusterOptions.Addrs")
+	}
+	master, err := d.lookUp(ctx, n, limit)
+	if err != nil {
+		return nil, fmt.Errorf("find master: %w", err)
+	}
+	if d.client != nil {
+		return new(d.options(master)), nil
+	}
+	opts := n.opts
+	opts.Addr = master
+	return &opts, nil
 }
+
+// A memberList maps the addresses of a cluster's members to their node IDs.
+type memberList map[string]string
+
+// recognize returns how many of members d knows by their node IDs, and whether that is at
+// least half of both lists. If so, it remembers them. An empty list contradicts nothing.
+//
+// A former member's address may lead to another cluster, and a cluster has no ID of its own.
+// One shared ID is not enough, because a member can take its ID along when it leaves.
+func (d *directory) recognize(members memberList) (shared int, same bool) {
+	known, _ := d.members.Load().(memberList)
+	ids := slices.Collect(maps.Values(known))
+	for _, id := range members {
+		if slices.Contains(ids, id) {
+			shared++
+		}
+	}
+	same = len(known) == 0 || len(members) == 0 || 2*shared >= max(len(known), len(members))
+	if same && len(members) > 0 {
+		d.members.Store(members)
+	}
+	return shared, same
+}
+
+var errOtherCluster = errors.New("server belongs to another cluster: check the configuration for outdated addresses")
 
 // lookupStagger is how long a lookup waits for one server before it also asks the
 // next.
 const lookupStagger = 50 * time.Millisecond
 
-// lookUp returns the address of n's master, and whether any server listed the members.
-// It asks the servers at addrs in random order, so that one with an outdated answer
-// cannot mislead every attempt to connect.
+// lookUp returns the address of n's master. It starts with the members in a client's slot
+// map, because a seed may have left the cluster before the first lookup. The order is otherwise
+// random, so that a server with an outdated answer cannot mislead every attempt to connect.
+//
+// It ignores a server that lists unfamiliar members, unless no server lists familiar ones
+// and the cluster seems to have been renewed: that server lists several known members,
+// or most seeds list unfamiliar ones too.
 //
 // For a node from a client, it leaves unfinished queries to end by themselves, because
 // the application's Dialer and OnConnect would see their cancellation as a failure.
-func (d *directory) lookUp(ctx context.Context, n *redisNode, addrs []string, limit time.Duration) (master string, listed bool, _ error) {
-	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
-	random.Shuffle(addrs)
+func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duration) (string, error) {
+	known, _ := d.members.Load().(memberList)
+	cached, others := d.cachedMembers(), slices.AppendSeq(slices.Clone(d.seeds), maps.Keys(known))
+	others = slices.Compact(slices.Sorted(slices.Values(others)))
+	others = slices.DeleteFunc(others, func(addr string) bool { return slices.Contains(cached, addr) })
+	random.Shuffle(cached)
+	random.Shuffle(others)
+	addrs := slices.Concat(cached, others)
 
-	type answer struct {
-		master string
-		listed bool
-		err    error
-	}
 	answers := make(chan answer, len(addrs))
 	var asking sync.WaitGroup
 	queries, abandon := context.WithoutCancel(ctx), ctx.Done()
@@ -185,54 +227,65 @@ func (d *directory) lookUp(ctx context.Context, n *redisNode, addrs []string, li
 		defer cancel()
 	}
 	var failure error
+	var renewed answer                  // the last resort
+	familiar := false                   // a server has listed familiar members
+	otherSeeds := slices.Clone(d.seeds) // those that have not listed unfamiliar ones
 	for next, failed := 0, 0; failed < len(addrs); {
 		var stagger <-chan time.Time
 		if next < len(addrs) {
 			addr := addrs[next]
-			asking.Go(func() {
-				master, listed, err := d.query(queries, n, addr, limit)
-				if err != nil {
-					err = fmt.Errorf("%s: %w", addr, err)
-				}
-				answers <- answer{master, listed, err}
-			})
+			asking.Go(func() { answers <- d.query(queries, n, addr, limit) })
 			next, stagger = next+1, time.After(lookupStagger)
 		}
 		select {
 		case <-stagger:
 		case a := <-answers:
-			if listed = listed || a.listed; a.err == nil {
-				return a.master, listed, nil
+			if shared, same := d.recognize(a.members); same {
+				familiar = familiar || len(a.members) > 0
+			} else if a.err == nil {
+				otherSeeds = slices.DeleteFunc(otherSeeds, func(seed string) bool { return seed == a.addr })
+				if shared > 1 || 2*len(otherSeeds) < len(d.seeds) {
+					renewed = a
+				}
+				a.err = errOtherCluster
+			}
+			if a.err == nil {
+				return a.master, nil
 			}
 			failed++
-			failure = redisaddr.ChooseFailure(failure, a.err)
+			failure = redisaddr.ChooseFailure(failure, fmt.Errorf("%s: %w", a.addr, a.err))
 		case <-abandon:
-			return "", listed, fmt.Errorf("find master: %w", cmp.Or(failure, fmt.Errorf("%s: %w", addrs[0], context.Cause(ctx))))
+			return "", cmp.Or(failure, fmt.Errorf("%s: %w", addrs[0], context.Cause(ctx)))
 		}
 	}
-	return "", listed, fmt.Errorf("find master: %w", failure)
+	if familiar || renewed.master == "" {
+		return "", failure
+	}
+	d.members.Store(renewed.members)
+	return renewed.master, nil
 }
 
-// query returns the master's address according to the server at addr, and whether that
-// server listed the members.
-func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) (master string, listed bool, _ error) {
+// An answer is what the server at addr knows. It may list members despite an error.
+type answer struct {
+	addr, master string
+	members      memberList
+	err          error
+}
+
+// query asks the server at addr for n's master.
+func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) answer {
 	opts := d.options(addr)
 	opts.DisableIdentity = true
 	ctx, cancel := n.limitMember(ctx, &opts)
 	defer cancel()
 	c, err := n.connectToMember(ctx, opts, d.loginFix, limit)
 	if err != nil {
-		return "", false, err
+		return answer{addr: addr, err: err}
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
 	master, members, err := d.ask(ctx, c, addr, n.keys.slotKey())
-	if len(members) > 0 {
-		d.mu.Lock()
-		d.members = members
-		d.mu.Unlock()
-	}
-	return master, len(members) > 0, err
+	return answer{addr, master, members, err}
 }
 
 // limitMember returns the context for reaching one server of a group. A client's

@@ -114,6 +114,14 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 	opts := connOptions(master)
 	opts.DisableIdentity = opts.DisableIdentity || n.opts.DisableIdentity
 	c, err := n.connectToMember(ctx, opts, n.loginFix, limit)
+	if err == nil && n.discovery == viaCluster {
+		// Until they replace a failed master, the members name its address, whoever has it now.
+		_, members := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
+		if _, same := n.directory.recognize(members); !same {
+			c.Close()
+			err = errOtherCluster
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("master %s: %w", opts.Addr, err)
 	}

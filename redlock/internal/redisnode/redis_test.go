@@ -108,7 +108,7 @@ func TestGroupThatHasAnsweredGetsNoTLSHint(t *testing.T) {
 	g := startSentinelGroup(t, false)
 	d := &directory{seeds: g.SentinelAddrs()[:1]}
 	master := hangUp(t)
-	d.ask = func(context.Context, *redisConn, string, string) (string, []string, error) { return master, nil, nil }
+	d.ask = func(context.Context, *redisConn, string, string) (string, memberList, error) { return master, nil, nil }
 	n := newGroupNode(&redis.Options{DialTimeout: time.Minute}, viaSentinel, "group", d)
 
 	// A sentinel's answer does not show whether the master requires TLS.

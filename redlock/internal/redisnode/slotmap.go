@@ -16,7 +16,7 @@ import (
 // describes servers that are not in cluster mode, as in redis.NewFailoverClusterClient.
 func fromSlotMap(c clusterClient) *redisNode {
 	opts := c.Options()
-	m := &slotMap{client: c, servers: memberOptions{cluster: opts}, spare: newSpareCalls(opts.PoolSize, opts.MaxActiveConns)}
+	m := &slotMap{client: c, servers: memberOptions{cluster: opts, byAddr: map[string]redis.Options{}}, spare: newSpareCalls(opts.PoolSize, opts.MaxActiveConns)}
 	n := newNode(&redis.Options{Addr: failoverAddr, DialTimeout: opts.DialTimeout})
 	n.findMaster = m.findMaster
 	return n
