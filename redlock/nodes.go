@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -182,6 +183,8 @@ func (c *core) laneConfig(i int, n Node, nodeTimeout time.Duration) lane.Config 
 		Late:  nodeTimeout,
 		Stall: max(2*nodeTimeout, min(250*time.Millisecond, cfg.TTL/10)),
 		Limit: max(min(cfg.MaxTTL, 5*time.Second), 2*nodeTimeout),
+
+		IsOutage: rediserr.IsClusterDown,
 
 		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 		Changed: func(up bool, why error) {

@@ -308,7 +308,8 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least
 		l.lostAt = now
 	}
 	l.state, l.reason, l.since = down, reason, now
-	l.failsFast = !barred && !cut && now.Lower(begun) < slowFailure
+	lasting := l.IsOutage != nil && l.IsOutage(err) && now.Lower(l.lostAt) > briefOutage
+	l.failsFast = !barred && !lasting && !cut && now.Lower(begun) < slowFailure
 	var left []*Call
 	switch {
 	case reconnects:
@@ -327,7 +328,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least
 	switch {
 	case reconnects:
 		return 0, 0
-	case barred:
+	case barred, lasting:
 		return BarredPause, 0
 	case was == down || was.isOnTrial():
 		return LaterPause, idlePause(begun, now)

@@ -111,6 +111,9 @@ type Config struct {
 	// Verify, if not nil, is called after Admit and returns the connection to send
 	// flights on. An error ends the connection; see also [Reject].
 	Verify func(context.Context, node.Conn) (node.Conn, error)
+	// IsOutage, if not nil, reports whether a failure to connect affects the node's whole
+	// group. If that lasts, the lane pauses as if the node were barred.
+	IsOutage func(error) bool
 	// Changed is called when a connection is established or lost, when the
 	// first attempt to connect fails, and when Admit starts rejecting the node.
 	Changed func(up bool, why error)

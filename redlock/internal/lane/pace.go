@@ -26,6 +26,9 @@ const (
 	BarredPause = time.Second
 
 	idleJitter = IdlePause / 4
+	// briefOutage is how long a node stays needed while Config.IsOutage applies. It covers a
+	// cluster's election.
+	briefOutage = 3 * time.Second
 	// slowFailure is the duration from which an attempt is its own backoff.
 	slowFailure = IdlePause - idleJitter
 )

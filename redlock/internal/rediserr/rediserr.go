@@ -28,6 +28,9 @@ type errorReply interface {
 // Is reports whether err is or wraps an error reply from a node.
 func Is(err error) bool { return errors.As(err, new(errorReply)) }
 
+// IsClusterDown reports whether err is or wraps the reply of a cluster member that serves no keys.
+func IsClusterDown(err error) bool { return Is(err) && strings.Contains(err.Error(), "CLUSTERDOWN ") }
+
 // A Kind is a category of error reply.
 type Kind uint8
 

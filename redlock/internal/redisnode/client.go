@@ -36,7 +36,7 @@ func FromClient(c redis.UniversalClient) node.Node {
 		if c.Options().ClusterSlots != nil {
 			n = fromSlotMap(c)
 		} else {
-			n = fromClusterClient(c, newClientDirectory(c))
+			n = fromClusterClient(newClientDirectory(c))
 		}
 	default:
 		n = newNode(&redis.Options{})

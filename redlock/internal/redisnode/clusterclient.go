@@ -16,14 +16,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// fromClusterClient returns a node for a master that d finds in the cluster behind c.
-func fromClusterClient(c clusterClient, d *directory) *redisNode {
-	opts := c.Options()
-	n := newNode(&redis.Options{DialTimeout: opts.DialTimeout})
+// fromClusterClient returns a node for a master that d finds in the cluster behind its client.
+func fromClusterClient(d *directory) *redisNode {
+	n := newNode(&redis.Options{DialTimeout: d.client.Options().DialTimeout})
 	n.opts.DialTimeout = max(n.opts.DialTimeout, 2*n.opts.DialTimeout) // for the lookup and the connection, unless that overflows
 	n.discovery, n.name, n.needsTag, n.directory, n.findMaster = viaCluster, viaCluster, true, d, d.findMaster
-	if len(opts.Addrs) > 0 {
-		n.name += ":" + opts.Addrs[0]
+	if len(d.seeds) > 0 {
+		n.name += ":" + d.seeds[0]
 	}
 	return n
 }

@@ -29,6 +29,7 @@ type redisConn struct {
 	addr        string
 	keys        keyspace
 	peer        node.Peer
+	opened      time.Time
 	limit       time.Duration
 	strict      bool        // the Locker has Config.Strict
 	bestEffort  bool        // the Locker has Config.BestEffort
@@ -173,6 +174,11 @@ func (c *redisConn) ping(last *probe) error {
 	})
 }
 
+// clusterDownStay is the age from which CLUSTERDOWN ends a connection with Config.BestEffort.
+// The master may be cut off and replaced. More often the whole cluster is down, and each new
+// connection would get the same reply. With Config.Strict, the marker's probe ends it.
+const clusterDownStay = time.Second
+
 // exec sends a flight as one pipeline and fills in the replies. If the node
 // rejects operations because of their encoding, without executing them, exec
 // updates f and returns them to be sent again.
@@ -195,7 +201,8 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*n
 			read += len(p)
 			switch {
 			case refusal == nil:
-			case isRedirect(refusal), (c.strict || c.bestEffort) && redis.HasErrorPrefix(refusal, "NOREPLICAS"): // another server may be the master now
+			case isRedirect(refusal), (c.strict || c.bestEffort) && redis.HasErrorPrefix(refusal, "NOREPLICAS"), // another server may be the master now
+				c.bestEffort && rediserr.IsClusterDown(refusal) && time.Since(c.opened) > clusterDownStay:
 				if gone == nil {
 					gone, redirected = refusal, rest
 				}

@@ -124,6 +124,11 @@ func (c *redisConn) locateKey(ctx context.Context, addr, key string, resolve fun
 		return listed, members, nil
 	}
 	master, err := redisaddr.AskMember(ctx, c.conn, addr, key)
+	// The other members would reject the read too, unless this one is cut off from them. If
+	// it is the master itself, they may have replaced it.
+	if rediserr.IsClusterDown(err) && listed != "" && listed != addr {
+		return listed, members, nil
+	}
 	return master, members, err
 }
 

@@ -138,7 +138,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.strict, bestEffort: n.bestEffort, flagKey: n.flagKey, discovery: n.discovery}
-	c.addr, c.keys, c.socket.onReply = opts.Addr, n.keys, replyRecorder(ctx)
+	c.addr, c.keys, c.opened, c.socket.onReply = opts.Addr, n.keys, time.Now(), replyRecorder(ctx)
 	c.watch = n.newHostWatch(c, &trace)
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()

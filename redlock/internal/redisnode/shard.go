@@ -31,7 +31,7 @@ func FromShards(c redis.UniversalClient) []node.Node {
 		unsupported = errors.New("FromShards does not support a client with its own ClusterSlots, such as one for Sentinel: use FromClient")
 	default:
 		d := newClientDirectory(cluster)
-		return newShards(func() *redisNode { return fromClusterClient(cluster, d) })
+		return newShards(func() *redisNode { return fromClusterClient(d) })
 	}
 	return newShards(func() *redisNode {
 		n := newNode(&redis.Options{})
