@@ -15,7 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -47,7 +46,7 @@ var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: 
 func parseExec(args []string) (s execSettings, err error) {
 	cfg := &s.config
 	fs := flag.NewFlagSet("exec", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.DurationFlag(fs, &s.wait, "wait", 0, 365*24*time.Hour)
 	cli.DurationFlag(fs, &s.atLeast, "at-least", jobrecord.MinHold, jobrecord.MaxHold)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -48,7 +47,7 @@ type diagnosis struct {
 // parseFlags parses the arguments of the command.
 func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	configflag.Define(fs, &s.Config, minTTL)
 	cli.DurationFlag(fs, &s.NodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)

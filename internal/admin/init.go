@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -61,7 +60,7 @@ const (
 // parseInit parses the arguments of the init command.
 func parseInit(args []string) (s initSettings, err error) {
 	fs := flag.NewFlagSet("init", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	configflag.DefineVoting(fs, &s.Config, minTTL)
 	fs.BoolVar(&s.unused, "unused", false, "")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // lockSettings holds the arguments of the locks and free commands.
@@ -23,7 +22,7 @@ type lockSettings struct {
 // parseLocks parses the arguments of the locks command.
 func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	mode := cli.ModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)
@@ -41,7 +40,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 // parseFree parses the arguments of the free command.
 func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	mode := cli.ModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)

@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"strconv"
 	"time"
-
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // The library's defaults, for the flags -ttl and -max-ttl.
@@ -23,7 +21,7 @@ const (
 // errors name the flag, the problem and the valid values.
 func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
-	if err := redisaddr.ParseFlags(fs, args); err != nil {
+	if err := ParseRedacted(fs, args); err != nil {
 		return nil, err
 	}
 	given = make(map[string]bool)
@@ -38,11 +36,11 @@ func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err err
 // argument. ok is false if there is not exactly one.
 func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, err error) {
 	fs.SetOutput(io.Discard)
-	if err := redisaddr.ParseFlags(fs, args); err != nil || fs.NArg() == 0 {
+	if err := ParseRedacted(fs, args); err != nil || fs.NArg() == 0 {
 		return "", false, err
 	}
 	key = fs.Arg(0)
-	err = redisaddr.ParseFlags(fs, fs.Args()[1:])
+	err = ParseRedacted(fs, fs.Args()[1:])
 	return key, fs.NArg() == 0, err
 }
 

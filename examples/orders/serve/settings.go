@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -40,7 +41,7 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	fs.StringVar(&s.Name, "name", fmt.Sprintf("pid%d", os.Getpid()), "")
 	fs.StringVar(&s.Listen, "listen", "127.0.0.1:8081", "")
 	fs.StringVar(&s.DB, "db", os.Getenv("DATABASE_URL"), "")
-	locks := redisaddr.Flag(fs, "locks")
+	locks := cli.AddressFlag(fs, "locks")
 	fs.BoolVar(&s.Strict, "strict", false, "")
 	fs.StringVar(&s.Records, "records", "", "")
 	fs.StringVar(&s.Partner, "partner", "", "")
@@ -51,7 +52,7 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	if more != nil {
 		more(fs)
 	}
-	if err := redisaddr.ParseFlags(fs, args); err != nil {
+	if err := cli.ParseRedacted(fs, args); err != nil {
 		return s, err
 	}
 	if fs.NArg() > 0 {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // compareSettings holds the parsed flags of the compare command.
@@ -44,7 +43,7 @@ type compareSettings struct {
 func parseCompare(args []string) (compareSettings, error) {
 	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3, length: 3 * time.Second}
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
-	nodes := redisaddr.Flag(fs, "nodes")
+	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	fs.BoolVar(&s.quick, "quick", false, "")
 	listFlag(fs, &s.modes, "modes", modes)

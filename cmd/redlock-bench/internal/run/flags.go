@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -70,7 +69,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 	fs.BoolVar(&s.fair, "fair", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
-	return redisaddr.Flag(fs, "nodes")
+	return cli.AddressFlag(fs, "nodes")
 }
 
 // checkBestEffort returns an error if -best-effort contradicts another flag.

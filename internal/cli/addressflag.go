@@ -1,4 +1,4 @@
-package redisaddr
+package cli
 
 import (
 	"errors"
@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// Flag defines a repeatable flag that collects address lists for Parse. If the
+// AddressFlag defines a repeatable flag that collects lists of addresses. If the
 // same list is given twice, only the last is kept. Values are not validated
 // here because package flag would print a rejected value, including any
 // password.
-func Flag(fs *flag.FlagSet, name string) *[]string {
+func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
 	seen := map[string]bool{}
 	fs.Func(name, "", func(list string) error {
@@ -25,9 +25,9 @@ func Flag(fs *flag.FlagSet, name string) *[]string {
 	return &lists
 }
 
-// ParseFlags calls fs.Parse and truncates its error at the first URL, which may
+// ParseRedacted calls fs.Parse and truncates its error at the first URL, which may
 // contain a password. The caller must discard the output of fs.
-func ParseFlags(fs *flag.FlagSet, args []string) error {
+func ParseRedacted(fs *flag.FlagSet, args []string) error {
 	err := fs.Parse(args)
 	if err == nil {
 		return nil
