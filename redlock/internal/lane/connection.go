@@ -63,9 +63,8 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	if l.isDrained() {
 		return nil
 	}
-	wasFrozen := l.watchForFreeze(ctx)
-	conn, err := l.connect(ctx)
-	if wasFrozen() && err != nil { // a timeout that passed meanwhile says nothing about the node
+	conn, frozen, err := l.connectAndWatch(ctx)
+	if frozen && err != nil { // a timeout that passed meanwhile says nothing about the node
 		conn, err = l.connect(ctx)
 	}
 	if err != nil {
@@ -93,29 +92,25 @@ func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 	return admitted, err
 }
 
-// freezeCheck is the interval of watchForFreeze. A timer that is late by as much shows a freeze.
+// freezeCheck is the interval of connectAndWatch. A timer that is late by as much shows a freeze.
 const freezeCheck = 250 * time.Millisecond
 
-// watchForFreeze returns a function that ends the watch, and reports whether the process
-// has been paused since it began, as a cloud function does between requests.
-func (l *Lane) watchForFreeze(ctx context.Context) (wasFrozen func() bool) {
-	ctx, cancel := context.WithCancel(ctx)
-	result, last := make(chan bool), l.Clock.Now()
+// connectAndWatch calls connect, and also reports whether the process was frozen meanwhile, as
+// a cloud function is between requests.
+func (l *Lane) connectAndWatch(ctx context.Context) (conn node.Conn, frozen bool, err error) {
+	pending, finish := context.WithCancel(context.Background())
+	last := l.Clock.Now()
 	go func() {
-		for {
-			err := clock.Sleep(ctx, l.Clock, freezeCheck)
-			now := l.Clock.Now()
-			if frozen := now.Lower(last) > 2*freezeCheck; frozen || err != nil {
-				result <- frozen
-				return
-			}
-			last = now
-		}
+		defer finish()
+		conn, err = l.connect(ctx)
 	}()
-	return func() bool {
-		cancel()
-		return <-result
+	for finished := false; !finished; {
+		finished = clock.Sleep(pending, l.Clock, freezeCheck) != nil
+		now := l.Clock.Now()
+		frozen = frozen || now.Lower(last) > 2*freezeCheck
+		last = now
 	}
+	return conn, frozen, err
 }
 
 // admit runs the hooks for a new connection and returns the connection to use.
