@@ -261,7 +261,7 @@ func (c *redisConn) leave(moved *movedError, flight []*node.Op) error {
 	}, func() error { return moved })
 	err := c.closeReason()
 	for _, op := range flight {
-		op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
+		op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: op.Kind == node.OpRelease}
 	}
 	return err
 }

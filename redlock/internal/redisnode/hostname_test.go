@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
@@ -614,6 +615,23 @@ func TestOldAndNewProcessExcludeEachOtherAfterMove(t *testing.T) {
 	second := startProcess(t, h.node(), cfg).acquire("k")
 	if first, err := running.TryAcquire(t.Context(), "k"); err == nil && first.Remaining() > 0 && second.Remaining() > 0 {
 		t.Fatal("two holders")
+	}
+}
+
+// If the new server lacks the key, the lease was lost: the first release cannot have deleted it.
+func TestReleaseThatFindsMoveHasNoEffect(t *testing.T) {
+	h := newHost(t)
+	h.startPair()
+	bound, err := redisnode.Bind(h.node(), redisnode.Binding{BestEffort: true})
+	check(t, err)
+	conn, err := bound.Connect(t.Context(), flighttest.HangTimeout)
+	check(t, err)
+	defer conn.Close()
+	h.point(newIP)
+	release := &node.Op{Kind: node.OpRelease, Key: "k", Token: "token"}
+	eventually(t, "the end of the connection", func() bool { return conn.Send(t.Context(), []*node.Op{release}) != nil })
+	if !release.Reply.Nothing {
+		t.Errorf("got %+v, want a reply that says the release had no effect", release.Reply)
 	}
 }
 
