@@ -43,7 +43,10 @@ var corrections = map[string][]correction{
 		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 200 * time.Millisecond", "StoreTimeout: time.Second"),
 	}),
 	"0b65cc1": telemetryCorrections,
-	"e148068": telemetryCorrections,
+	"e148068": slices.Concat(telemetryCorrections, []correction{
+		{"redlock/internal/redisnode/hostname_test.go", "if e.Up {", "if e.Up && e.Err == nil {", "a move that cannot be completed is reported with Up and Err"},
+		{"redlock/internal/redisnode/hostname_test.go", "} else if p.ups > 0 {", "} else if !e.Up && p.ups > 0 {", "a move that cannot be completed is reported with Up and Err"},
+	}),
 }
 
 // telemetryCorrections apply to 9c63929 and later.
