@@ -161,7 +161,8 @@ func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	return r.run(try, func(failed result) error {
 		// Once this call has its first key, retry later keys that are held. The
 		// holder may be a competitor that failed to get the first key and is
-		// about to release the rest.
+		// about to release the rest. One node's longer timeout would only keep
+		// the earlier keys from others.
 		retry := failed.split || len(s.held) > 0 && errors.Is(failed.err, ErrHeld) && !errors.Is(failed.err, errReentrant)
 		return r.backOff(ctx, retryBudget{budget.begun, l.waitTimeout}, failed, retry, failed.err.Elapsed)
 	}).err
