@@ -118,7 +118,7 @@ func TestFlightsPreserveKeyOrderInRandomQueues(t *testing.T) {
 	for range 2000 {
 		var queue []*Call
 		for i := range 1 + rng.IntN(300) {
-			queue = append(queue, &Call{Node: int32(i), Op: &node.Op{
+			queue = append(queue, &Call{Node: int16(i), Op: &node.Op{
 				Kind: node.OpKind(rng.IntN(5)), Key: fmt.Sprint(rng.IntN(1 + rng.IntN(50))),
 			}})
 		}
@@ -178,13 +178,13 @@ func TestFlightBatchesOnlySharedOperationsFreely(t *testing.T) {
 	} {
 		var calls []*Call
 		for _, c := range queue {
-			calls = append(calls, &Call{Node: c, Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
+			calls = append(calls, &Call{Node: int16(c), Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
 		}
 		got := ""
 		for _, flight := range fly(calls) {
 			got += " "
 			for _, c := range flight.calls {
-				got += string(c.Node)
+				got += string(rune(c.Node))
 			}
 		}
 		if got[1:] != want {

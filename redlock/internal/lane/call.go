@@ -18,7 +18,7 @@ type Call struct {
 	// Receiver receives the reply. If nil, the reply is discarded.
 	Receiver Receiver
 	// Node is the node index passed to Receiver.
-	Node int32
+	Node int16
 
 	// Lane.mu guards the fields below. The reply is immutable once delivered.
 	state   callState

@@ -162,7 +162,7 @@ func (r *Round) init(n *Nodes, s *Spec, claim *Claim) {
 	r.staging, r.first = s.staging(), uint8(s.First)
 	r.calls, r.records = perNode(n, &r.inline.calls), perNode(n, &r.inline.records)
 	for i := range r.calls {
-		r.calls[i] = lane.Call{Op: &r.op, Receiver: (*receiver)(r), Node: int32(i)}
+		r.calls[i] = lane.Call{Op: &r.op, Receiver: (*receiver)(r), Node: int16(i)}
 		if claim != nil {
 			r.calls[i].Grant = &claim.grants[i]
 		}
