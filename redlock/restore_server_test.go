@@ -28,6 +28,9 @@ func TestAwaitedLeasesSurviveMinorityFailure(t *testing.T) {
 		for _, waiters := range []int{12, 48} {
 			for _, fault := range []string{"hung", "killed", "cut off"} {
 				t.Run(fmt.Sprintf("%d nodes, %d waiters, %s", n, waiters, fault), func(t *testing.T) {
+					if waiters > 12 && raceEnabled() {
+						t.Skip("under the race detector, this many waiters starve the holder of CPU time")
+					}
 					t.Parallel()
 					lost := 0
 					for left := *awaitedLeases; left > 0; left -= leasesPerFault {
