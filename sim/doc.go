@@ -4,8 +4,9 @@
 //
 // A seed determines the cluster, the workload and the faults. The same seed
 // produces the same run, except in the rare cases where the Go scheduler orders
-// goroutines of one process, as in calls with several keys or slots, or readers
-// that are admitted together.
+// goroutines of one process, as in calls with several keys or slots, readers
+// that are admitted together, or the first calls of a process that starts
+// during an outage.
 //
 //	go test ./sim                                                  # up to 1,500 seeds per workload; 50 with -short
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range

@@ -235,6 +235,10 @@ func TestSameSeedSameTrace(t *testing.T) {
 			if p.Mixed && (p.Mix.Semaphore > 0 || seed%2 != 0) {
 				continue // the same applies to the slots of a semaphore
 			}
+			startsLate := slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind == "late" })
+			if startsLate && p.Workers > 1 {
+				continue // its first calls wake together, and race to reconnect to nodes that are down
+			}
 			if p.Strict && seed%4 != 0 {
 				continue // keep the test short
 			}
