@@ -176,11 +176,13 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 // A memberList maps the addresses of a cluster's members to their node IDs.
 type memberList map[string]string
 
-// recognize returns how many of members d knows by their node IDs, and whether that is at
-// least half of both lists. If so, it remembers them. An empty list contradicts nothing.
+// recognize returns how many of members d knows by their node IDs, and whether they are the
+// same cluster. If so, it remembers them. An empty list contradicts nothing.
 //
 // A former member's address may lead to another cluster, and a cluster has no ID of its own.
-// One shared ID is not enough, because a member can take its ID along when it leaves.
+// One shared ID is not enough, because a member can take its ID along when it leaves. Half of
+// both lists is enough. So are most of the known members, however many others are listed,
+// because CLUSTER SLOTS omits a replica until it has copied something.
 func (d *directory) recognize(members memberList) (shared int, same bool) {
 	known, _ := d.members.Load().(memberList)
 	ids := slices.Collect(maps.Values(known))
@@ -189,7 +191,8 @@ func (d *directory) recognize(members memberList) (shared int, same bool) {
 			shared++
 		}
 	}
-	same = len(known) == 0 || len(members) == 0 || 2*shared >= max(len(known), len(members))
+	mostRemain := shared > 1 && 2*shared > len(known)
+	same = len(known) == 0 || len(members) == 0 || mostRemain || 2*shared >= max(len(known), len(members))
 	if same && len(members) > 0 {
 		d.members.Store(members)
 	}

@@ -116,8 +116,9 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 	c, err := n.connectToMember(ctx, opts, n.loginFix, limit)
 	if err == nil && n.discovery == viaCluster {
 		// Until they replace a failed master, the members name its address, whoever has it now.
+		// The real master may list only some of them, if it has yet to learn of new replicas.
 		_, members := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
-		if _, same := n.directory.recognize(members); !same {
+		if shared, same := n.directory.recognize(members); !same && shared < len(members) {
 			c.Close()
 			err = errOtherCluster
 		}
