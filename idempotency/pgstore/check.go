@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -31,13 +32,17 @@ type serverInfo struct {
 // commit durably, or has standbys that could lose recent commits in a failover.
 // It also reports a missing table; see [Store.Schema].
 //
-// Check reports a driver that relies on session state behind a transaction pooler
-// such as PgBouncer. Do not tolerate that problem: with lib/pq, the arguments of one
-// statement can silently reach another, including the application's. It may go
-// undetected unless the pool has two free connections.
+// Check reports a driver that relies on session state, if it sees connections share
+// their sessions, as they do behind a transaction pooler such as PgBouncer. Do not
+// tolerate that problem: with lib/pq, the arguments of one statement can silently
+// reach another, including the application's. A nil result does not rule it out.
+// Check compares up to eight free connections, and can miss the sharing unless two of
+// them reach the same pooler. Behind a transaction pooler, always set
+// binary_parameters=yes for lib/pq, or default_query_exec_mode=exec for pgx. Both
+// settings reject a []byte argument for jsonb, so pass a string.
 //
-// Check also simulates requests on several connections concurrently, using
-// temporary records that it deletes afterward. This detects missing privileges.
+// Check also simulates requests, using temporary records that it removes afterward.
+// This detects missing privileges.
 func (s *Store) Check(ctx context.Context) error {
 	var f serverInfo
 	err := s.db.QueryRowContext(ctx, s.stmts.check).Scan(&f.version, &f.standby, &f.readOnly,
@@ -45,13 +50,30 @@ func (s *Store) Check(ctx context.Context) error {
 	if err != nil {
 		return addRemedy(err)
 	}
-	errs := f.validate(s.stmts.table)
-	if err := s.checkPooler(ctx); err != nil {
-		errs = append(errs, err) // the probes below could run other clients' statements
-	} else if !f.standby && f.readOnly == "off" && f.table != "" {
-		errs = append(errs, s.probePool(ctx))
+	writable := !f.standby && f.readOnly == "off" && f.table != ""
+	return errors.Join(append(f.validate(s.stmts.table), s.checkDriver(ctx, writable))...)
+}
+
+// checkDriver tests the driver and any pooler and, if the table is writable,
+// simulates requests.
+func (s *Store) checkDriver(ctx context.Context, writable bool) error {
+	late, err := s.bindsLate(ctx)
+	if err != nil {
+		return addRemedy(err)
 	}
-	return errors.Join(errs...)
+	probe := s.probePool
+	if late {
+		if err := s.checkSessions(ctx); err != nil {
+			return err
+		}
+		// There may be a pooler all the same. Outside a transaction, the probe
+		// could then exchange arguments with other clients' statements.
+		probe = s.probeInTx
+	}
+	if !writable {
+		return nil
+	}
+	return probe(ctx)
 }
 
 // validate returns the reasons why the server is unsuitable for storing records in
@@ -120,7 +142,25 @@ func (s *Store) probeConn(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		return addBeginRemedy(err)
+	}
+	return s.probeAndRollBack(ctx, tx)
+}
+
+// probeInTx simulates a request without sending any statement outside a transaction.
+func (s *Store) probeInTx(ctx context.Context) error {
+	tx, err := s.pool.BeginTx(ctx, nil)
+	if err != nil {
+		return addBeginRemedy(err)
+	}
+	return s.probeAndRollBack(ctx, tx)
+}
+
+func (s *Store) probeAndRollBack(ctx context.Context, tx *sql.Tx) error {
+	defer tx.Rollback()
+	return (&Store{s.pool, tx, s.stmts}).probeLifecycle(ctx)
 }
 
 // probeLifecycle makes the store calls of one request on a temporary record. The
@@ -137,20 +177,6 @@ func (s *Store) probeLifecycle(ctx context.Context) error {
 		return fmt.Errorf("claim of a new key returned %v, want CREATED: %w", claim.Outcome, errMixed)
 	}
 	if err := s.Renew(ctx, idempotency.RenewRequest{Key: k, Owner: owner, Lease: lease, Retention: lease}); err != nil {
-		return err
-	}
-	tx, err := s.db.BeginTx(ctx, nil)
-	switch {
-	case sqlState(err) == "08P01": // PgBouncer rejects transactions in statement mode
-		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)
-	case err != nil:
-		return err
-	}
-	defer tx.Rollback()
-	if err := checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, k.String(), micros(lease), []byte{}, string(owner))); err != nil {
-		return err
-	}
-	if err := tx.Rollback(); err != nil {
 		return err
 	}
 	if err := s.MarkUnknown(ctx, idempotency.UnknownRequest{Key: k, Owner: owner, Retention: lease}); err != nil {

@@ -3,9 +3,12 @@ package pgstore
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -13,12 +16,9 @@ import (
 var errMisbound = errors.New("the driver sends a statement and its arguments in separate transactions, and the connections share server sessions, " +
 	"so arguments can reach another client's statement and change or return the wrong rows")
 
-// checkPooler returns an error if the arguments of one statement can reach another. Unlike
-// probePool, it does not wait for that to happen, and so cannot cause harm.
-func (s *Store) checkPooler(ctx context.Context) error {
-	if late, err := s.bindsLate(ctx); err != nil || !late {
-		return addRemedy(err)
-	}
+// checkSessions returns an error if the pool is seen to be unsafe for a driver that binds
+// late. It does not wait for arguments to go astray, and so cannot cause harm.
+func (s *Store) checkSessions(ctx context.Context) error {
 	if shared, err := s.sharesSessions(ctx); err != nil || !shared {
 		return addRemedy(err)
 	}
@@ -42,44 +42,96 @@ func (s *Store) bindsLate(ctx context.Context) (late bool, err error) {
 	return late, err
 }
 
-// secondConnWait limits the wait for a second connection. The application may be using all
-// others, and concurrent calls of Check may each hold one.
-const secondConnWait = 5 * time.Second
+const (
+	// comparedConns is the most connections whose sessions are compared. A load balancer may
+	// spread them over several poolers, and only two on the same pooler can share a session.
+	comparedConns = 8
+
+	// connWait limits the wait for each connection. The application may be using all others,
+	// and concurrent calls of Check may each hold some.
+	connWait = 5 * time.Second
+)
+
+// errCompared tells holdConn that every connection got a session of its own.
+var errCompared = errors.New("all connections were compared")
 
 // sharesSessions reports whether the pool's connections are seen to share or change their
 // server sessions, as behind a pooler in transaction mode.
 func (s *Store) sharesSessions(ctx context.Context) (bool, error) {
-	first, err := s.pool.Conn(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer first.Close()
-	conns := []*sql.Conn{first}
-	if s.pool.Stats().MaxOpenConnections != 1 {
-		wait, cancel := context.WithTimeout(ctx, secondConnWait)
-		defer cancel()
-		if second, err := s.pool.Conn(wait); err == nil {
-			defer second.Close()
-			conns = append(conns, second)
-		} else if wait.Err() == nil {
-			return false, err
-		}
-	}
+	var holders sync.WaitGroup
+	defer holders.Wait()
+	held, release := context.WithCancelCause(ctx)
+	defer release(nil)
 	// A pooler gives a connection the session that was used last, or the next in turn.
-	owners := map[int]*sql.Conn{} // by the session's process ID
-	for i, conn := range conns {
-		for range probesPerConn {
-			var pid int
-			if err := conn.QueryRowContext(ctx, "SELECT pg_backend_pid()").Scan(&pid); err != nil {
-				return false, err
-			}
-			if owners[pid] == nil {
-				owners[pid] = conn
-			}
-			if owners[pid] != conn || len(owners) > i+1 {
-				return true, nil
-			}
+	seen := map[int]bool{}
+	for i := range connsToCompare(s.pool.Stats()) {
+		result := make(chan sessionsResult, 1)
+		holders.Go(func() { s.holdConn(held, result) })
+		got := awaitSessions(ctx, result)
+		switch {
+		case ctx.Err() != nil:
+			return false, ctx.Err()
+		case got.err != nil && i == 0:
+			return false, got.err
+		case len(got.pids) == 0: // the pool, a pooler or the server allows no more connections
+			return false, nil
+		case len(got.pids) > 1, seen[got.pids[0]]:
+			return true, nil
+		}
+		seen[got.pids[0]] = true
+	}
+	release(errCompared)
+	return false, nil
+}
+
+// connsToCompare returns the number of connections to take from a pool. It is worth waiting for
+// a second one, but not for more.
+func connsToCompare(pool sql.DBStats) int {
+	limit := pool.MaxOpenConnections
+	if limit == 0 {
+		return comparedConns
+	}
+	return min(comparedConns, limit, max(2, limit-pool.InUse))
+}
+
+// A sessionsResult lists the process IDs of the sessions that served one connection.
+type sessionsResult struct {
+	pids []int // without consecutive repeats; empty after an error or a timeout
+	err  error
+}
+
+// awaitSessions waits for result, but no longer than connWait.
+func awaitSessions(ctx context.Context, result <-chan sessionsResult) sessionsResult {
+	ctx, cancel := context.WithTimeout(ctx, connWait)
+	defer cancel()
+	select {
+	case got := <-result:
+		return got
+	case <-ctx.Done():
+		return sessionsResult{}
+	}
+}
+
+// holdConn takes a connection, sends its sessions to result, and keeps it until ctx is done.
+func (s *Store) holdConn(ctx context.Context, result chan<- sessionsResult) {
+	conn, err := s.pool.Conn(ctx)
+	if err != nil {
+		result <- sessionsResult{err: err}
+		return
+	}
+	defer conn.Close()
+	pids := make([]int, probesPerConn)
+	for i := range pids {
+		if err := conn.QueryRowContext(ctx, "SELECT pg_backend_pid()").Scan(&pids[i]); err != nil {
+			result <- sessionsResult{err: err}
+			return
 		}
 	}
-	return false, nil
+	result <- sessionsResult{pids: slices.Compact(pids)}
+	<-ctx.Done()
+	if context.Cause(ctx) != errCompared {
+		// Disconnect. Behind a pooler in session mode, another connection may be waiting for
+		// this session, and lib/pq cannot cancel that wait.
+		conn.Raw(func(any) error { return driver.ErrBadConn })
+	}
 }

@@ -3,12 +3,14 @@ package pgstore
 import (
 	"errors"
 	"fmt"
+	"strings"
 )
 
 const poolerRemedy = "prepared statements belong to one session, but a pooler such as PgBouncer can switch sessions between transactions: " +
 	"for pgx, set default_query_exec_mode=exec in the connection string (prefer_simple_protocol=true for pgx v4), " +
 	"or set max_prepared_statements in PgBouncer 1.21 or later; " +
-	"for lib/pq, set binary_parameters=yes"
+	"for lib/pq, set binary_parameters=yes; " +
+	"with these driver settings, pass jsonb arguments as string, not []byte"
 
 // renewalRemedy is conditional because a takeover, or a conflict between
 // SERIALIZABLE transactions, has the same SQLSTATE as a renewal.
@@ -35,9 +37,20 @@ func addRemedy(err error) error {
 	return err
 }
 
+// addBeginRemedy is like addRemedy for a failure to begin a transaction.
+func addBeginRemedy(err error) error {
+	if sqlState(err) == "08P01" && strings.Contains(err.Error(), "statement pooling") { // PgBouncer has one code for all errors
+		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)
+	}
+	return err
+}
+
 // sqlState returns the SQLSTATE code of err, or "" if it has none. Both pgx and
 // lib/pq provide the code.
 func sqlState(err error) string {
+	if err == nil {
+		return ""
+	}
 	var said interface{ SQLState() string }
 	if !errors.As(err, &said) {
 		return ""
