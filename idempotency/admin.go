@@ -2,6 +2,11 @@ package idempotency
 
 import "context"
 
+// A recordGetter reads records. It may also implement [Resolver].
+type recordGetter interface {
+	Get(ctx context.Context, k Key) (Record, error)
+}
+
 // Lookup returns the record for k and, if its state is SUCCESS, the stored
 // result. It is intended for status endpoints and admin tools.
 //
@@ -14,7 +19,7 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 		return Record{}, Result{}, err
 	}
 	record, err := queryStore(ctx, g, k.Operation, "get", g.defaultRetry(), func(ctx context.Context) (Record, error) {
-		return g.store.Get(ctx, k)
+		return g.records.Get(ctx, k)
 	})
 	if err != nil || record.State != StateSuccess {
 		return record, Result{}, err
@@ -30,7 +35,9 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 //
 // Resolve returns [ErrNotUnknown] unless the record is UNKNOWN and its attempt
 // number equals attempt. Every reconciliation, including one by [Guard.Sweep],
-// increments that number, so read the record just before calling Resolve.
+// increments that number, so read the record just before calling Resolve. A
+// transactional Guard never marks a record UNKNOWN, so it also resolves an
+// IN_PROGRESS record whose lease has expired.
 //
 // The error wraps [ErrInvalid] if v is [CannotTell], k is invalid, or the store
 // does not implement [Resolver]. After [ErrStoreUnavailable] or a context
@@ -39,9 +46,9 @@ func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) er
 	if err := k.Validate(); err != nil {
 		return err
 	}
-	resolver, ok := g.store.(Resolver)
+	resolver, ok := g.records.(Resolver)
 	if !ok {
-		return invalidf("Resolve requires a store that implements Resolver, got %T", g.store)
+		return invalidf("Resolve requires a store that implements Resolver, got %T", g.records)
 	}
 	if v.kind == cannotTell {
 		return invalidf("Resolve verdict is %v: want Happened or DidNotHappen", v)

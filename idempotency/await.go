@@ -95,7 +95,8 @@ func (c *callTracker) begin() {
 func (c *callTracker) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.n--; c.n == 0 && c.none != nil {
+	c.n--
+	if c.n == 0 && c.none != nil {
 		close(c.none)
 		c.none = nil
 	}

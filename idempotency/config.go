@@ -34,6 +34,7 @@ type Config struct {
 	// Reconciler determines whether an interrupted or failed operation took
 	// effect, before the operation is executed again. If nil, such operations
 	// are marked UNKNOWN and must be resolved manually with [Guard.Resolve].
+	// For operations that are safe to repeat, use [RunAgain].
 	Reconciler Reconciler
 
 	// UnknownRetry is the delay between attempts to reconcile an UNKNOWN
@@ -117,6 +118,34 @@ func (c Config) validate() error {
 	}
 	if c.MaxResponse < 0 {
 		errs = append(errs, invalidf("Config.MaxResponse is %d: want a positive size, or 0 for the default", c.MaxResponse))
+	}
+	return errors.Join(errs...)
+}
+
+// withTxDefaults is like withDefaults for a transactional Guard.
+func (c Config) withTxDefaults() Config {
+	full := c.withDefaults()
+	if c.StoreTimeout == 0 {
+		// A claim may have to wait for a connection until another execution ends.
+		full.StoreTimeout = max(full.StoreTimeout, full.ExecTimeout)
+	}
+	return full
+}
+
+// validateTx is like validate for a transactional Guard, whose settings come
+// from a pgstore.TxConfig.
+func (c Config) validateTx() error {
+	var errs []error
+	check := func(name string, d time.Duration) {
+		if d < time.Millisecond {
+			errs = append(errs, invalidf("TxConfig.%s is %v: want at least 1ms, or 0 for the default", name, d))
+		}
+	}
+	check("Retention", c.Retention)
+	check("ExecTimeout", c.ExecTimeout)
+	check("StoreTimeout", c.StoreTimeout)
+	if c.MaxResponse < 0 {
+		errs = append(errs, invalidf("TxConfig.MaxResponse is %d: want a positive size, or 0 for the default", c.MaxResponse))
 	}
 	return errors.Join(errs...)
 }

@@ -2,8 +2,18 @@
 // result to retries.
 //
 // A client chooses a key for each operation and sends it with every retry. A
-// [Guard] claims the key in a [Store], executes the operation, and stores the
-// result before returning it. The key's record moves through these states:
+// [Guard] claims the key, executes the operation, and stores the result before
+// returning it.
+//
+// If all of the operation's effects go to one PostgreSQL database, create the
+// Guard with [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard].
+// Such a transactional Guard commits the record together with the effects, and
+// the rest of this overview does not apply to it.
+//
+// # Leases and reconciliation
+//
+// A Guard from [New] keeps a record of each key in a [Store]. The record moves
+// through these states:
 //
 //	(none) ──claim──▶ IN_PROGRESS ──complete──▶ SUCCESS ──retention──▶ (none)
 //	   ▲                 │   ▲

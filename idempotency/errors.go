@@ -18,7 +18,8 @@ var (
 
 	// ErrUnknown indicates that an earlier attempt may or may not have taken
 	// effect. It is wrapped in an [*UnknownError], which reports when a retry
-	// can reconcile the operation again.
+	// can reconcile the operation again. A transactional Guard also returns it
+	// if its own commit was not confirmed.
 	ErrUnknown = errors.New("idempotency: outcome of an earlier attempt is unknown")
 
 	// ErrNotReplayable indicates that the operation completed but its response
@@ -73,7 +74,8 @@ func contextError(ctx context.Context) error {
 }
 
 // An InProgressError reports that another call with the same key is running. It
-// wraps [ErrInProgress].
+// wraps [ErrInProgress]. The record of a transactional Guard is invisible until
+// it commits, so Age and StartedAt are then zero.
 type InProgressError struct {
 	// RetryAfter is the suggested delay before retrying. It is the smaller of
 	// Age and the time left on the owner's lease, but never less than one
@@ -150,6 +152,13 @@ type maskedNoEffectError struct{ err error }
 func (e *maskedNoEffectError) Error() string  { return e.err.Error() }
 func (e *maskedNoEffectError) Unwrap() error  { return e.err }
 func (e *maskedNoEffectError) noEffect() bool { return false }
+
+func maskNoEffect(err error) error {
+	if hadNoEffect(err) {
+		return &maskedNoEffectError{err}
+	}
+	return err
+}
 
 func hadNoEffect(err error) bool {
 	var e interface{ noEffect() bool }

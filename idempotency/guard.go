@@ -5,17 +5,22 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // A Guard executes operations once per key and replays their results. It is
 // safe for concurrent use and does not need to be closed. Its goroutines
 // outlive a method call only if a store call was canceled or timed out before
-// the store replied; see [Guard.Wait].
+// the store replied, or while a transactional Guard deletes expired records;
+// see [Guard.Wait].
 type Guard struct {
-	store   Store
+	store   Store        // nil if the Guard is transactional
+	txStore txStore      // nil unless the Guard is transactional
+	records recordGetter // store or txStore
 	config  Config
 	calls   callTracker    // executions, store calls and pending cleanup
 	unknown unknownTracker // used only with Trace.Swept
+	expiry  expirySchedule // used only with txStore
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping
@@ -28,7 +33,7 @@ func New(s Store, c Config) (*Guard, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	return &Guard{store: s, config: c}, nil
+	return &Guard{store: s, records: s, config: c}, nil
 }
 
 // A Request describes an operation to be executed by [Guard.Do].
@@ -48,7 +53,7 @@ type Request struct {
 	// RunDegraded allows the operation to execute even if the key cannot be
 	// claimed because the store is unavailable. The Guard cannot prevent
 	// duplicates in that case, so set it only if every side effect has other
-	// protection, such as a unique constraint.
+	// protection, such as a unique constraint. A transactional Guard rejects it.
 	RunDegraded bool
 }
 
@@ -74,6 +79,8 @@ func (r Request) validate() error {
 //     the operation again.
 //   - After any other error or a panic, the outcome is unknown. The key is not
 //     freed, and the next attempt calls the [Reconciler] first.
+//
+// With a transactional Guard, every error or panic rolls back and frees the key.
 type Func func(ctx context.Context, ex *Execution) (Result, error)
 
 // Info describes how [Guard.Do] handled a request.
@@ -136,9 +143,28 @@ type Info struct {
 // [Config.StoreTimeout] limits storing the outcome.
 //
 // If fn panics, Do marks the record UNKNOWN and lets the panic propagate.
+//
+// # Transactional guards
+//
+// A Guard from [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard]
+// runs fn in the transaction that holds the record. Its Do differs as follows:
+//
+//   - It returns nil only after the commit. It is safe to repeat the request
+//     after any error.
+//   - It rolls back and frees the key if fn fails, panics, exceeds ExecTimeout
+//     or returns a response larger than MaxResponse.
+//   - If the commit may or may not have succeeded, the error wraps
+//     [ErrUnknown] and [Info.Ran] is true. A retry finds out.
+//   - While a call is running, others with its key get [ErrInProgress], even if
+//     their fingerprints differ.
+//   - It returns [ErrInvalid] if it is called with the context of another
+//     transactional execution that is still running.
 func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error) {
 	if err := r.validate(); err != nil {
 		return Result{}, Info{}, err
+	}
+	if g.txStore != nil {
+		return (&txCall{guard: g, request: r}).do(ctx, fn)
 	}
 	if err := ctx.Err(); err != nil {
 		return Result{}, Info{}, contextError(ctx)
@@ -163,17 +189,24 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 		g.abandonUncertainClaim(ctx, ex)
 		return Result{}, Info{StoreErr: err}, err
 	}
+	if claim.Outcome != Created && claim.Outcome != Takeover {
+		return g.answerDuplicate(r.Key, claim)
+	}
+	ex.Attempt, ex.startedAt = claim.Record.Attempt, claim.Record.StartedAt
+	if claim.Outcome == Created {
+		return g.run(ctx, ex, claimed, fn)
+	}
+	ex.Takeover = true
+	return g.takeOver(ctx, ex, claimed, claim.Record, fn)
+}
+
+// answerDuplicate returns the results of Do for a claim that did not make the
+// caller the record's owner.
+func (g *Guard) answerDuplicate(k Key, claim Claim) (Result, Info, error) {
 	info := Info{Outcome: claim.Outcome, Attempt: claim.Record.Attempt, Stored: true}
 	switch claim.Outcome {
-	case Created, Takeover:
-		ex.Attempt, ex.startedAt = claim.Record.Attempt, claim.Record.StartedAt
-		if claim.Outcome == Created {
-			return g.run(ctx, ex, claimed, fn)
-		}
-		ex.Takeover = true
-		return g.takeOver(ctx, ex, claimed, claim.Record, fn)
 	case Replay:
-		result, err := g.config.Seal.decodeResult(r.Key, claim.Record.Response)
+		result, err := g.config.Seal.decodeResult(k, claim.Record.Response)
 		if err == nil && result.Tombstone {
 			err = ErrNotReplayable
 		}
@@ -198,18 +231,29 @@ func newInProgressError(c Claim) *InProgressError {
 
 func (g *Guard) claim(ctx context.Context, r Request, owner Token) (claim Claim, err error) {
 	claim, err = g.claimUntraced(ctx, r, owner)
-	g.config.Trace.claimed(ctx, r.Key, claim, err)
+	g.traceClaim(ctx, r.Key, claim, err)
 	return claim, err
+}
+
+func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
+	if claim.Outcome == Undecided && g.config.Reconciler == nil {
+		ctx = guardaccess.WithoutReconciler(ctx)
+	}
+	g.config.Trace.claimed(ctx, k, claim, err)
 }
 
 // claimUntraced is like claim but does not call the Claimed hook.
 func (g *Guard) claimUntraced(ctx context.Context, r Request, owner Token) (Claim, error) {
 	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
-		return g.store.Claim(ctx, ClaimRequest{
-			Key: r.Key, Fingerprint: r.Fingerprint, Alternates: r.Alternates, Owner: owner,
-			Lease: g.config.Lease, Retention: g.config.Retention, Holder: g.config.Holder,
-		})
+		return g.store.Claim(ctx, g.claimRequest(r, owner))
 	})
+}
+
+func (g *Guard) claimRequest(r Request, owner Token) ClaimRequest {
+	return ClaimRequest{
+		Key: r.Key, Fingerprint: r.Fingerprint, Alternates: r.Alternates, Owner: owner,
+		Lease: g.config.Lease, Retention: g.config.Retention, Holder: g.config.Holder,
+	}
 }
 
 // abandonUncertainClaim abandons a claim that received no reply. The store may

@@ -1,12 +1,19 @@
 package idempotency
 
-import "context"
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
 
 // A Reconciler determines whether earlier attempts at an operation took effect
 // by querying the source of truth, such as an orders table or a payment
 // provider. A [Guard] calls it before executing an interrupted or failed
 // operation again. The record r provides the key, the number of the new
-// attempt, and the start time of the first.
+// attempt, and the start time of the first. Clients choose their keys, so look
+// for the effect by both r.Key.Principal and r.Key.Value, or one user can
+// receive another's result. If the Guard serves several operations, match
+// r.Key.Operation too.
 //
 // A Reconciler returns [Happened], [DidNotHappen] or, if in doubt,
 // [CannotTell]. An error is treated as CannotTell. It runs under the new
@@ -24,9 +31,17 @@ import "context"
 // (CompleteTx in package pgstore). Then, even if the verdict is wrong, the
 // second attempt is at worst rejected and finds the result of the first.
 //
-// If executing the operation twice is harmless, a Reconciler may always return
-// DidNotHappen.
+// If executing the operation twice is harmless, use [RunAgain].
 type Reconciler func(ctx context.Context, r Record) (Verdict, error)
+
+// RunAgain is a [Reconciler] that lets a retry execute the operation again: at
+// once after a failure, and when the lease expires after a crash. A completed
+// operation is still replayed.
+//
+// Use it only for operations that are safe to repeat, even while the first
+// attempt still runs, such as a call to a provider that deduplicates by a key
+// of its own. A plain INSERT is not safe to repeat.
+func RunAgain(context.Context, Record) (Verdict, error) { return DidNotHappen(), nil }
 
 // A Verdict states whether earlier attempts at an operation took effect. The
 // zero value is equivalent to [CannotTell].
@@ -77,6 +92,8 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	v, err := CannotTell(noReconciler), error(nil)
 	if g.config.Reconciler != nil {
 		v, err = g.config.Reconciler(ctx, r)
+	} else {
+		ctx = guardaccess.WithoutReconciler(ctx)
 	}
 	if err != nil {
 		v = CannotTell(err.Error())

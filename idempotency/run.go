@@ -101,10 +101,7 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	}
 	info.Stored = info.StoreErr == nil
 	g.config.Trace.ran(detached, ex, elapsed, info.Stored, err)
-	if hadNoEffect(err) {
-		err = &maskedNoEffectError{err}
-	}
-	return result, info, err
+	return result, info, maskNoEffect(err)
 }
 
 func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {

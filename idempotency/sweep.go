@@ -32,6 +32,8 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	var report SweepReport
 	lister, ok := g.store.(Lister)
 	switch {
+	case g.txStore != nil:
+		return report, invalidf("a transactional guard needs no Sweep: sweep other guards' records with a Guard that has a Reconciler")
 	case !ok:
 		return report, invalidf("Sweep requires a store that implements Lister, got %T", g.store)
 	case limit < 1:

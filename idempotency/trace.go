@@ -96,10 +96,12 @@ type LostEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// A CallEvent describes a store call, including its retries.
+// A CallEvent describes a store call, including its retries. A transactional
+// Guard begins in the step "claim", commits in "complete" and rolls back in
+// "abandon". It deletes expired records in "expire", which has no Operation.
 type CallEvent struct {
 	Operation string        // operation name from the key
-	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get" or "resolve"
+	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get", "resolve" or "expire"
 	Tries     int           // number of tries, including the first
 	Elapsed   time.Duration // total duration of all tries
 	Err       error         // error from the last try, or nil

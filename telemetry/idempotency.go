@@ -28,7 +28,7 @@ var claimResults = func() (all []attrs) {
 
 var verdicts = named("quorumlock.idempotency.verdict", "happened", "did_not_happen", "cannot_tell")
 
-var steps = named("quorumlock.idempotency.step", "claim", "renew", "complete", "unknown", "abandon", "get", "resolve", other)
+var steps = named("quorumlock.idempotency.step", "claim", "renew", "complete", "unknown", "abandon", "get", "resolve", "expire", other)
 
 func named(key attribute.Key, names ...string) (all []attrs) {
 	for _, name := range names {

@@ -101,7 +101,7 @@ func (w *fixture) emitAll(ctx context.Context, key string) {
 	}
 	records.Ran(idempotency.RunEvent{Operation: key, Key: key, Attempt: 2, Stored: true, Context: ctx})
 	records.Ran(idempotency.RunEvent{Operation: key, Key: key, Attempt: 2, Context: ctx})
-	for _, step := range []string{"claim", "renew", "complete", "unknown", "abandon", "get", "resolve"} {
+	for _, step := range []string{"claim", "renew", "complete", "unknown", "abandon", "get", "resolve", "expire"} {
 		records.Called(idempotency.CallEvent{Operation: key, Step: step, Context: ctx})
 	}
 	for _, verdict := range []string{"happened", "did_not_happen", "cannot_tell"} {

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -78,6 +79,9 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 					at = slog.LevelInfo
 				}
 			}
+			if guardaccess.LacksReconciler(e.Context) {
+				about = append(about, operatorAdvice)
+			}
 			write(e.Context, log, at, "claim", e.Err, about...)
 		},
 		Ran: func(e idempotency.RunEvent) {
@@ -92,19 +96,33 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 				slog.Int64("attempt", e.Attempt), slog.Bool("stored", e.Stored), slog.Duration("took", e.Elapsed))
 		},
 		Reconciled: func(e idempotency.ReconcileEvent) {
-			write(e.Context, log, max(level(e.Err), slog.LevelInfo), "reconcile", e.Err, slog.String("operation", e.Operation), slog.String("key", e.Key),
-				slog.Int64("attempt", e.Attempt), slog.String("verdict", e.Verdict), slog.Duration("took", e.Elapsed))
+			at := max(level(e.Err), slog.LevelInfo)
+			about := []slog.Attr{
+				slog.String("operation", e.Operation), slog.String("key", e.Key),
+				slog.Int64("attempt", e.Attempt), slog.String("verdict", e.Verdict), slog.Duration("took", e.Elapsed),
+			}
+			if guardaccess.LacksReconciler(e.Context) {
+				at, about = slog.LevelWarn, append(about, operatorAdvice)
+			}
+			write(e.Context, log, at, "reconcile", e.Err, about...)
 		},
 		Lost: func(e idempotency.LostEvent) {
 			write(e.Context, log, level(e.Err), "lost", e.Err, slog.String("operation", e.Operation), slog.String("key", e.Key),
 				slog.Int64("attempt", e.Attempt))
 		},
-		Called: func(e idempotency.CallEvent) { // always Debug: the other hooks report the effects of a failure
-			write(e.Context, log, slog.LevelDebug, "store", e.Err, slog.String("operation", e.Operation), slog.String("step", e.Step),
+		Called: func(e idempotency.CallEvent) {
+			at := slog.LevelDebug // for the other steps, other hooks report the effects of a failure
+			if e.Step == guardaccess.StepExpire {
+				at = level(e.Err)
+			}
+			write(e.Context, log, at, "store", e.Err, slog.String("operation", e.Operation), slog.String("step", e.Step),
 				slog.Int("tries", e.Tries), slog.Duration("took", e.Elapsed))
 		},
 	}
 }
+
+// operatorAdvice accompanies an unknown outcome that the Guard cannot reconcile.
+var operatorAdvice = slog.String("advice", "this guard has no Reconciler: retries fail until an operator calls Guard.Resolve or another guard reconciles the record")
 
 // level returns Debug for routine results (success, contention, shutdown and
 // cancellation) and Warn for any other error.

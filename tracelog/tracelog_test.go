@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -58,6 +59,31 @@ func TestQuarantineIsWarningIfNoQuorumIsLeft(t *testing.T) {
 	}
 }
 
+func TestUnknownOutcomeWarnsOfMissingReconciler(t *testing.T) {
+	cannotTell := func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+		return idempotency.CannotTell("the provider is down"), nil
+	}
+	for want, reconciler := range map[int]idempotency.Reconciler{2: nil, 0: cannotTell} {
+		bubble.Test(t, func(t *testing.T) {
+			var out strings.Builder
+			guard, err := idempotency.New(memstore.New(nil), idempotency.Config{Reconciler: reconciler, Trace: tracelog.Idempotency(logger(&out, slog.LevelWarn))})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r := idempotency.Request{Key: idempotency.Key{Operation: "orders", Principal: "u1001", Value: "k"}, Fingerprint: "v1"}
+			for range 3 { // a failure, a retry within UnknownRetry, and one after it
+				guard.Do(t.Context(), r, func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+					return idempotency.Result{}, errors.New("failed")
+				})
+				time.Sleep(20 * time.Second)
+			}
+			if got := strings.Count(out.String(), "no Reconciler"); got != want {
+				t.Errorf("got %d warnings of a missing Reconciler, want %d:\n%s", got, want, &out)
+			}
+		})
+	}
+}
+
 func TestEventLevelsAndAttributes(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "r1")
 	var out strings.Builder
@@ -102,6 +128,8 @@ func TestEventLevelsAndAttributes(t *testing.T) {
 		{func() { records.Reconciled(idempotency.ReconcileEvent{Verdict: "happened", Context: ctx}) }, "level=INFO msg=reconcile"},
 		{func() { records.Lost(idempotency.LostEvent{Err: idempotency.ErrLeaseLost, Context: ctx}) }, "level=WARN msg=lost"},
 		{func() { records.Called(idempotency.CallEvent{Err: idempotency.ErrLeaseLost, Context: ctx}) }, "level=DEBUG msg=store"},
+		{func() { records.Called(idempotency.CallEvent{Step: "expire", Context: ctx}) }, "level=DEBUG msg=store"},
+		{func() { records.Called(idempotency.CallEvent{Step: "expire", Err: errors.New("EOF"), Context: ctx}) }, "level=WARN msg=store"},
 	} {
 		out.Reset()
 		c.tell()

@@ -62,3 +62,30 @@ func ExampleStore_CompleteTx() {
 	})
 	log.Printf("%s %v", result.Response, err)
 }
+
+// This example applies each message of a queue once. It requires a PostgreSQL
+// server. For HTTP, see examples/checkout in this repository.
+func ExampleNewTxGuard() {
+	ctx := context.Background()
+	db, err := sql.Open("pgx", "postgres://10.0.0.1/shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	message := idempotency.Request{
+		Key:         idempotency.Key{Operation: "restock", Principal: "warehouse", Value: "message-001"},
+		Fingerprint: "v1", // a constant, because the content of a message never changes
+	}
+	_, _, err = guard.Do(ctx, message, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+		_, err := pgstore.Tx(ctx).ExecContext(ctx, "UPDATE stock SET available = available + 10 WHERE product = 42")
+		return idempotency.Result{}, err
+	})
+	if err != nil {
+		log.Print("leave the message for redelivery: ", err)
+		return
+	}
+	log.Print("acknowledge the message")
+}

@@ -113,17 +113,21 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 
 // Resolve implements [idempotency.Resolver].
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
-	response := r.Response
-	if response == nil {
-		response = []byte{}
-	}
 	var n int
-	err := s.db.QueryRowContext(ctx, s.stmts.resolve,
-		r.Key.String(), r.Attempt, r.Happened, response, micros(r.Retention)).Scan(&n)
+	err := s.db.QueryRowContext(ctx, s.stmts.resolve, resolveArgs(r)...).Scan(&n)
 	if err == nil && n == 0 {
 		return idempotency.ErrNotUnknown
 	}
 	return addRemedy(err)
+}
+
+// resolveArgs returns the arguments of resolve.sql.
+func resolveArgs(r idempotency.Resolution) []any {
+	response := r.Response
+	if response == nil {
+		response = []byte{}
+	}
+	return []any{r.Key.String(), r.Attempt, r.Happened, response, micros(r.Retention)}
 }
 
 // DeleteExpired deletes up to limit expired records and returns the number

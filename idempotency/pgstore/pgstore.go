@@ -1,9 +1,15 @@
 // Package pgstore stores idempotency records in a table in PostgreSQL 12 or
-// later. It works with any PostgreSQL driver for [database/sql]. Leases are
-// measured on the server's clock.
+// later. It works with any PostgreSQL driver for [database/sql].
 //
-// If the table is in the same database as the application's data, an execution
-// can commit its record and its own writes atomically; see [Store.CompleteTx].
+// If all of an operation's effects go to the same database, use [NewTxGuard] or
+// [NewTxGuardPgx]. They keep the record in the operation's own transaction, and
+// need nothing else from this package except [Tx] or [TxPgx].
+//
+// # Effects elsewhere
+//
+// For other operations, pass a [Store] to [idempotency.New]. Its records have
+// leases, which are measured on the server's clock. An execution can still commit
+// its result and its database writes atomically; see [Store.CompleteTx].
 //
 // Renewals wait for a pooled connection like any other query, so the lease must
 // exceed the longest such wait, or executions will lose their leases. If the
@@ -11,9 +17,9 @@
 //
 // A failover to an asynchronous standby can lose recent records. A pooler such
 // as PgBouncer requires specific driver settings, without which lib/pq can corrupt
-// data. [Store.Check] tests for both.
+// data. See [Store.Check].
 //
-// # pgx
+// # A Store with pgx
 //
 // A pgxpool.Pool can have as few as four connections by default, and as many long
 // transactions would block their own renewals. Give the Store a second pool with the
@@ -55,11 +61,11 @@ type Config struct {
 // use.
 type Store struct {
 	pool  *sql.DB
-	db    querier // pool, or a single connection during Check
+	db    querier // pool, or a connection or transaction during Check
 	stmts statements
 }
 
-// querier holds the methods common to [sql.DB] and [sql.Conn].
+// querier holds the methods common to [sql.DB], [sql.Conn] and [sql.Tx].
 type querier interface {
 	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, statement string, args ...any) (*sql.Rows, error)
@@ -70,12 +76,9 @@ type querier interface {
 // and for creating the table with [Store.Schema]. New returns an error wrapping
 // [idempotency.ErrInvalid] if c.Table is not a valid name.
 func New(db *sql.DB, c Config) (*Store, error) {
-	if c.Table == "" {
-		c.Table = "idempotency_record"
-	}
 	stmts, err := buildStatements(c.Table)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", idempotency.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: pgstore.Config.%w", idempotency.ErrInvalid, err)
 	}
 	return &Store{db, db, stmts}, nil
 }

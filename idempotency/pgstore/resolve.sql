@@ -4,7 +4,7 @@
 -- Returns the number of records changed.
 WITH removed AS (
 	DELETE FROM {table}
-	WHERE key = $1 AND attempt = $2 AND state = 'UNKNOWN' AND expires_at > clock_timestamp() AND NOT $3::boolean
+	WHERE key = $1 AND attempt = $2 AND {unknown} AND expires_at > clock_timestamp() AND NOT $3::boolean
 	RETURNING 1
 ), repaired AS (
 	UPDATE {table} SET
@@ -15,7 +15,7 @@ WITH removed AS (
 		reason      = '',
 		response    = $4::bytea,
 		expires_at  = greatest(expires_at, clock_timestamp() + $5::bigint * interval '1 microsecond')
-	WHERE key = $1 AND attempt = $2 AND state = 'UNKNOWN' AND expires_at > clock_timestamp() AND $3::boolean
+	WHERE key = $1 AND attempt = $2 AND {unknown} AND expires_at > clock_timestamp() AND $3::boolean
 	RETURNING 1
 )
 SELECT (SELECT count(*) FROM removed) + (SELECT count(*) FROM repaired)

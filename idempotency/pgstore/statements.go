@@ -44,12 +44,15 @@ type statements struct {
 }
 
 func buildStatements(table string) (statements, error) {
+	if table == "" {
+		table = "idempotency_record"
+	}
 	schema, name, qualified := strings.Cut(table, ".")
 	if !qualified {
 		schema, name = "", table
 	}
 	if !isValidIdentifier(name) || qualified && !isValidIdentifier(schema) {
-		return statements{}, fmt.Errorf("pgstore.Config.Table is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
+		return statements{}, fmt.Errorf("Table is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
 	}
 	quoted := `"` + name + `"`
 	full, schemaExpr := quoted, "current_schema()"
@@ -65,7 +68,7 @@ func buildStatements(table string) (statements, error) {
 		schema: in(schemaSource, "{schema}", schemaExpr, "{name}", quoted),
 		claim:  in(claimSource), renew: in(renewSource), complete: in(completeSource),
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),
-		resolve: in(resolveSource), get: in(getSource), expired: in(expiredSource),
+		resolve: in(resolveSource, "{unknown}", "state = 'UNKNOWN'"), get: in(getSource), expired: in(expiredSource),
 		list: in(listSource, "{only}", "true"),
 		// Repeat the partial index's predicate so that the planner can use the
 		// index.

@@ -1,0 +1,72 @@
+package idempotency
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+const (
+	expiryInterval = time.Minute // between two passes, unless Retention is shorter
+	expiryBatch    = 1000        // records deleted in one transaction
+	expiryBatches  = 20          // transactions in one pass, which Guard.Wait waits for
+)
+
+// An expirySchedule decides when a transactional Guard deletes expired records. Requests start
+// each pass, so an idle Guard has no goroutine or timer, and needs no Close.
+type expirySchedule struct {
+	mu      sync.Mutex // guards the fields below
+	running bool
+	ended   clock.Instant // when the last pass ended
+	pause   time.Duration // from then to the next pass
+}
+
+// tryStart reports whether a pass is due. If so, the caller must call finish.
+func (s *expirySchedule) tryStart(now clock.Instant) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pausing := s.pause > 0 && now.Lower(s.ended) < s.pause
+	if s.running || pausing {
+		return false
+	}
+	s.running = true
+	return true
+}
+
+func (s *expirySchedule) finish(now clock.Instant, pause time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.ended, s.pause = false, now, pause
+}
+
+// startExpiry deletes expired records in the background, if a pass is due.
+func (g *Guard) startExpiry() {
+	if !g.expiry.tryStart(g.config.Clock.Now()) {
+		return
+	}
+	ctx := context.Background()
+	g.runAfter(ctx, 0, func() {
+		pause := min(expiryInterval, g.config.Retention)
+		defer func() { g.expiry.finish(g.config.Clock.Now(), pause) }()
+		if more := g.deleteExpired(ctx); more {
+			pause = 0
+		}
+	})
+}
+
+// deleteExpired makes one pass, and reports whether it stopped only because of its limit.
+func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
+	once := retryPolicy{1, g.config.StoreTimeout}
+	for range expiryBatches {
+		n, err := queryStore(ctx, g, "", guardaccess.StepExpire, once, func(ctx context.Context) (int, error) {
+			return g.txStore.DeleteExpired(ctx, expiryBatch)
+		})
+		if err != nil || n < expiryBatch {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,108 @@
+package pgstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
+	tx, err := s.begin(ctx, s.isolation)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := tx.exec(ctx, s.stmts.beginKeyless); err != nil {
+		tx.rollback(ctx)
+		return nil, err
+	}
+	return &operationTx{driverTx: tx}, nil
+}
+
+func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (guardaccess.Tx, idempotency.Claim, error) {
+	tx, err := s.begin(ctx, s.isolation)
+	if err != nil {
+		return nil, idempotency.Claim{}, err
+	}
+	claim, err := s.claimIn(ctx, tx, r)
+	if err != nil || claim.Outcome != idempotency.Created {
+		tx.rollback(ctx)
+		return nil, claim, addRemedy(err)
+	}
+	return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim, nil
+}
+
+// claimIn claims the key in tx, or reports why it is taken.
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+	statement := s.stmts.claim
+	for attempt := 1; ; attempt++ {
+		n, err := tx.exec(ctx, statement, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
+			s.tombstone(r.Key), micros(r.Retention)+micros(retentionMargin(r.Retention)))
+		raced := sqlState(err) == "40001" // the record changed after the snapshot was taken
+		if err != nil && !raced {
+			return idempotency.Claim{}, err
+		}
+		if n == 1 {
+			_, err := tx.exec(ctx, setSavepoint)
+			return firstAttempt(idempotency.Created), err
+		}
+
+		// Read even if the advisory lock was taken: its holder may be another replay.
+		claim, err := s.readDuplicate(ctx, tx, r)
+		if !errors.Is(err, idempotency.ErrNotFound) {
+			return claim, err
+		}
+		mayBeFree := raced || errors.Is(err, errExpired)
+		if !mayBeFree || attempt == maxAttempts {
+			return firstAttempt(idempotency.InProgress), nil
+		}
+		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {
+			return idempotency.Claim{}, err
+		}
+		statement = s.stmts.claimExpired
+	}
+}
+
+// retentionMargin returns the time that a claim adds to the retention. An operation that ends
+// within it leaves expires_at unchanged, so that the server need not update the indexes.
+func retentionMargin(retention time.Duration) time.Duration {
+	return min(retention/100, time.Second)
+}
+
+// firstAttempt returns a Claim for a record that is not yet committed.
+func firstAttempt(outcome idempotency.Outcome) idempotency.Claim {
+	return idempotency.Claim{Outcome: outcome, Record: idempotency.Record{Attempt: 1}}
+}
+
+// readDuplicate restarts tx and interprets the key's committed record. READ COMMITTED shows the
+// latest record, and cannot abort SERIALIZABLE operations.
+func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
+		return idempotency.Claim{}, err
+	}
+	got, now, err := s.read(ctx, tx, r.Key)
+	if err != nil {
+		return idempotency.Claim{}, err
+	}
+	stored := fingerprint.Print(got.fingerprint)
+	same := stored == r.Fingerprint || slices.Contains(r.Alternates, stored)
+	claim, settled := claimFromRow(r.Key, got, now, false, same)
+	if !settled {
+		// A guard with a lease was interrupted. Its effects are not tied to its record, so
+		// only a Reconciler or an operator can tell whether they happened.
+		claim.Outcome, claim.Left = idempotency.Undecided, interruptedRetry
+		if claim.Record.Reason == "" {
+			claim.Record.Reason = "the lease of a guard that is not transactional expired"
+		}
+	}
+	return claim, nil
+}
+
+// interruptedRetry is the delay suggested to a retry that finds an interrupted record. It equals
+// the default of idempotency.Config.UnknownRetry.
+const interruptedRetry = 30 * time.Second

@@ -1,0 +1,89 @@
+package pgstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// An operationTx implements [guardaccess.Tx].
+type operationTx struct {
+	driverTx
+	claim  *idempotency.ClaimRequest // nil if there is no record
+	finish string                    // statement that completes the record
+}
+
+func (t *operationTx) Commit(ctx context.Context, response []byte) error {
+	if err := t.complete(ctx, response); err != nil {
+		return t.fail(ctx, err)
+	}
+	err := t.commit(ctx)
+	if isCommitRefused(err) {
+		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
+	}
+	return err
+}
+
+func (t *operationTx) Reject(ctx context.Context, response []byte) error {
+	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
+		return t.fail(ctx, err)
+	}
+	return t.Commit(ctx, response)
+}
+
+func (t *operationTx) Rollback(ctx context.Context) error {
+	_, undoErr := t.exec(ctx, undoToSavepoint) // only to learn whether the transaction is still open
+	err := t.rollback(ctx)
+	if isEnded(undoErr) {
+		return guardaccess.ErrEnded
+	}
+	return err
+}
+
+// complete stores the response. It also verifies that the transaction is still the one that the
+// guard began, because COMMIT succeeds even after the operation has executed ROLLBACK.
+func (t *operationTx) complete(ctx context.Context, response []byte) error {
+	if t.claim == nil {
+		_, err := t.exec(ctx, releaseSavepoint)
+		return err
+	}
+	n, err := t.exec(ctx, t.finish, t.claim.Key.String(), string(t.claim.Owner), response, micros(t.claim.Retention))
+	if err == nil && n == 0 {
+		return guardaccess.ErrEnded
+	}
+	return err
+}
+
+// fail rolls back after err has prevented the commit, and returns the error to report.
+func (t *operationTx) fail(ctx context.Context, err error) error {
+	rollbackErr := t.Rollback(ctx)
+	switch {
+	case isEnded(err), isEnded(rollbackErr):
+		return guardaccess.ErrEnded
+	case sqlState(err) == "25P02":
+		err = guardaccess.ErrStatementFailed
+	case sqlState(err) == "" && ctx.Err() == nil:
+		err = fmt.Errorf("%w: the connection was lost, or the operation did not close its Rows", err)
+	}
+	return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, addRemedy(err))
+}
+
+// isEnded reports whether err shows that the operation committed or rolled back.
+func isEnded(err error) bool {
+	switch sqlState(err) {
+	case "25P01", "3B001": // no transaction, or no such savepoint
+		return true
+	}
+	return errors.Is(err, guardaccess.ErrEnded)
+}
+
+// isCommitRefused reports whether an error from COMMIT is a serialization failure, a deadlock or
+// a violated constraint. Other errors, such as a shutdown, can follow a successful commit.
+func isCommitRefused(err error) bool {
+	state := sqlState(err)
+	return state == "40001" || state == "40P01" || strings.HasPrefix(state, "23")
+}

@@ -1,0 +1,163 @@
+package pgstore
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// A TxConfig configures a transactional Guard. The zero value is valid.
+type TxConfig struct {
+	// Table is the table name, as in [Config].
+	Table string
+
+	// Isolation is the isolation level of each operation's transaction. If zero, the
+	// connection's default is used. After a serialization failure, the Guard rolls back and
+	// leaves the retry to the caller; it never executes an operation twice in one call.
+	Isolation sql.IsolationLevel
+
+	// Retention is how long retries receive the stored result. Afterward, the same key starts
+	// a new operation. If zero, 24 hours is used.
+	Retention time.Duration
+
+	// ExecTimeout limits the duration of an operation. When it elapses, the operation's context
+	// is canceled and the transaction is rolled back. If zero, 30 seconds is used.
+	//
+	// It is also the transaction's statement_timeout and idle_in_transaction_session_timeout,
+	// unless those are already shorter. They free the locks of a paused process or a vanished
+	// host within twice ExecTimeout, except while the server is blocked sending it a result.
+	ExecTimeout time.Duration
+
+	// StoreTimeout limits the time to get a connection and claim the key, and separately the
+	// time to commit. If zero, ExecTimeout is used, but at least 2 seconds, because another
+	// operation can hold a connection for that long.
+	StoreTimeout time.Duration
+
+	// MaxResponse is the maximum size of a response in bytes. An operation with a larger
+	// response is rolled back. If zero, 1 MiB is used.
+	MaxResponse int
+
+	// Holder names this process in its records; see [idempotency.Config.Holder].
+	Holder string
+
+	// Seal encrypts stored responses; see [idempotency.Config.Seal].
+	Seal *idempotency.Seal
+
+	// Trace specifies optional hooks for logging and metrics.
+	Trace *idempotency.Trace
+}
+
+// NewTxGuard returns a Guard that runs each operation in a transaction on db, and keeps the
+// operation's record in the same transaction. The operation writes through [Tx]. A success means
+// that those writes are committed, and they commit at most once per key. After a failure or a
+// crash, a retry runs at once, without a Reconciler. See [idempotency.Guard.Do] for the errors.
+//
+// Calls to other systems, and writes through db instead of Tx, are not rolled back, and a retry
+// repeats them. Each operation holds one connection, so using db in an operation can also
+// deadlock the pool.
+//
+// NewTxGuard creates the table if it is missing. It fails if it cannot read and write the table,
+// or if the table is unlogged. If c is invalid, the error wraps [idempotency.ErrInvalid]. The
+// context limits only this call. There is no need for [Store.Check]: a failover to an
+// asynchronous standby loses a record only together with the operation's writes.
+//
+// While it receives requests, the Guard deletes expired records in short transactions of its
+// own. It does not need to be closed. The caller is responsible for closing db.
+//
+// The Guard can share its table with guards that use a [Store]. It replays their results. It
+// reports their interrupted operations as [idempotency.ErrUnknown] and leaves them unchanged.
+// Those guards must not use RunDegraded, because an open transaction looks like an outage to them.
+func NewTxGuard(ctx context.Context, db *sql.DB, c TxConfig) (*idempotency.Guard, error) {
+	if db == nil {
+		return nil, fmt.Errorf("%w: pgstore: db is nil", idempotency.ErrInvalid)
+	}
+	return newTxGuard(ctx, c, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
+		return beginSQL(ctx, db, level)
+	})
+}
+
+// Tx returns the transaction of the operation or HTTP handler that ctx belongs to. It returns
+// nil if no Guard from [NewTxGuard] runs that operation, as for a GET request.
+//
+// The transaction is valid until the operation returns. The operation must close its Rows, and
+// must not call Commit or Rollback, even with defer. It may use savepoints.
+func Tx(ctx context.Context) *sql.Tx { return handleOf[*sql.Tx](ctx) }
+
+// handleOf returns the driver's transaction, or the zero value if ctx has none of type X.
+func handleOf[X any](ctx context.Context) (tx X) {
+	if scope := guardaccess.ScopeOf(ctx); scope != nil {
+		tx, _ = scope.Handle.(X)
+	}
+	return tx
+}
+
+type guardStore = guardaccess.TxStore[idempotency.ClaimRequest, idempotency.Claim, idempotency.Key, idempotency.Record]
+
+var guardInternals = guardaccess.Internals.(interface {
+	NewTxGuard(guardStore, idempotency.Config) (*idempotency.Guard, error)
+	Config(*idempotency.Guard) idempotency.Config
+	Tombstone(*idempotency.Guard, idempotency.Key) []byte
+})
+
+func newTxGuard(ctx context.Context, c TxConfig, begin beginFunc) (*idempotency.Guard, error) {
+	base, err := buildStatements(c.Table)
+	if err != nil {
+		return nil, fmt.Errorf("%w: pgstore.TxConfig.%w", idempotency.ErrInvalid, err)
+	}
+	if _, ok := isolationClauses[c.Isolation]; !ok {
+		return nil, fmt.Errorf("%w: pgstore.TxConfig.Isolation is %v: want Read Committed, Repeatable Read or Serializable", idempotency.ErrInvalid, c.Isolation)
+	}
+	s := &txStore{beginTx: begin, isolation: c.Isolation}
+	guard, err := guardInternals.NewTxGuard(s, idempotency.Config{
+		Retention: c.Retention, ExecTimeout: c.ExecTimeout, StoreTimeout: c.StoreTimeout,
+		MaxResponse: c.MaxResponse, Holder: c.Holder, Seal: c.Seal, Trace: c.Trace,
+	})
+	if err != nil {
+		return nil, err
+	}
+	config := guardInternals.Config(guard)
+	s.tombstone = func(k idempotency.Key) []byte { return guardInternals.Tombstone(guard, k) }
+	s.ownTimeouts = limitTo(config.StoreTimeout)
+	err = s.transact(ctx, limitTo(setupTimeout), func(tx driverTx) (err error) {
+		s.stmts, err = prepareTable(ctx, tx, base, config.ExecTimeout)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("pgstore: prepare table %s: %w", base.table, err)
+	}
+	return guard, nil
+}
+
+// setupTimeout limits each statement of prepareTable, which may wait for other processes.
+const setupTimeout = time.Minute
+
+// prepareTable creates the table if it is missing, verifies that a guard can use it, and returns
+// the statements for it.
+func prepareTable(ctx context.Context, tx driverTx, base statements, execTimeout time.Duration) (txStatements, error) {
+	if _, err := tx.exec(ctx, base.schema); err != nil {
+		if sqlState(err) == "42501" { // not wrapped, because its usual remedy needs a table
+			err = fmt.Errorf("%v: GRANT USAGE and CREATE on the schema, or run Store.Schema as a user who has them", err)
+		}
+		return txStatements{}, err
+	}
+	var oid int64
+	var name string
+	var logged bool
+	if err := tx.queryRow(ctx, []any{&oid, &name, &logged}, txTableSource, base.table); err != nil {
+		return txStatements{}, err
+	}
+	if !logged {
+		return txStatements{}, fmt.Errorf("it is unlogged, so a crash would delete the records and keep their effects: run ALTER TABLE %s SET LOGGED", name)
+	}
+	// These statements change nothing, but need the primary key and every privilege.
+	stmts := buildTxStatements(name, oid, execTimeout)
+	if _, err := tx.exec(ctx, stmts.finish, "", "nobody", []byte{}, 0); err != nil {
+		return txStatements{}, err
+	}
+	_, err := tx.exec(ctx, stmts.expired, 0)
+	return stmts, err
+}

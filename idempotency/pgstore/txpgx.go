@@ -1,0 +1,119 @@
+package pgstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"reflect"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// NewTxGuardPgx is like [NewTxGuard] but takes a *pgxpool.Pool. Operations get their
+// transaction from [TxPgx]:
+//
+//	guard, err := pgstore.NewTxGuardPgx(ctx, pool, pgstore.TxConfig{})
+//	…
+//	tx := pgstore.TxPgx[pgx.Tx](r.Context())
+//
+// The compiler infers the type arguments, which exist only so that this package need not import
+// pgx. Passing a connection or a transaction does not compile.
+//
+// A pgx.Tx is not safe for concurrent use. If an operation ignores its context and continues to
+// send statements after ExecTimeout, the Guard therefore rolls back only when it returns.
+func NewTxGuardPgx[X pgxFullTx[T, R], T pgxTag, R pgxRows](ctx context.Context, pool pgxPool[X], c TxConfig) (*idempotency.Guard, error) {
+	if isNil(pool) {
+		return nil, fmt.Errorf("%w: pgstore: pool is nil", idempotency.ErrInvalid)
+	}
+	return newTxGuard(ctx, c, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
+		tx, err := pool.Begin(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if level != sql.LevelDefault {
+			if _, err := tx.Exec(ctx, "SET TRANSACTION"+isolationClauses[level]); err != nil {
+				tx.Rollback(ctx)
+				return nil, err
+			}
+		}
+		return nativeTx[T, R]{tx}, nil
+	})
+}
+
+// TxPgx is like [Tx] for a Guard from [NewTxGuardPgx]. X must be pgx.Tx, or an interface with
+// some of its methods.
+func TxPgx[X any](ctx context.Context) X { return handleOf[X](ctx) }
+
+func isNil(pool any) bool {
+	v := reflect.ValueOf(pool)
+	if v.Kind() == reflect.Pointer {
+		return v.IsNil()
+	}
+	return pool == nil
+}
+
+// pgxPool matches *pgxpool.Pool.
+type pgxPool[X any] interface {
+	Begin(ctx context.Context) (X, error)
+	Close() // never called; excludes connections and transactions
+}
+
+// pgxFullTx matches pgx.Tx.
+type pgxFullTx[T pgxTag, R pgxRows] interface {
+	Exec(ctx context.Context, statement string, args ...any) (T, error)
+	Query(ctx context.Context, statement string, args ...any) (R, error)
+	Commit(ctx context.Context) error
+	Rollback(ctx context.Context) error
+}
+
+// pgxRows matches pgx.Rows.
+type pgxRows interface {
+	Next() bool
+	Scan(dest ...any) error
+	Close()
+	Err() error
+}
+
+// pgxTxClosed is the text of pgx.ErrTxClosed.
+const pgxTxClosed = "tx is closed"
+
+// nativeTx is the driverTx of pgx.
+type nativeTx[T pgxTag, R pgxRows] struct{ tx pgxFullTx[T, R] }
+
+func (t nativeTx[T, R]) Handle() any { return t.tx }
+
+// Interrupt does nothing, because the operation may be using the connection.
+func (t nativeTx[T, R]) Interrupt() {}
+
+func (t nativeTx[T, R]) exec(ctx context.Context, statement string, args ...any) (int64, error) {
+	tag, err := t.tx.Exec(ctx, statement, args...)
+	if err != nil {
+		return 0, err
+	}
+	return tag.RowsAffected(), nil
+}
+
+func (t nativeTx[T, R]) queryRow(ctx context.Context, dest []any, statement string, args ...any) error {
+	rows, err := t.tx.Query(ctx, statement, args...)
+	if err != nil {
+		return err
+	}
+	err = sql.ErrNoRows
+	if rows.Next() {
+		err = rows.Scan(dest...)
+	}
+	rows.Close() // pgx reports some errors only after Close
+	return cmp.Or(rows.Err(), err)
+}
+
+func (t nativeTx[T, R]) commit(ctx context.Context) error { return t.tx.Commit(ctx) }
+
+func (t nativeTx[T, R]) rollback(ctx context.Context) error {
+	err := t.tx.Rollback(ctx)
+	if err != nil && err.Error() == pgxTxClosed {
+		return guardaccess.ErrEnded
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package pgstore
+
+import (
+	"database/sql"
+	_ "embed" // for the statements
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var (
+	//go:embed timeouts.sql
+	timeoutsSource string
+	//go:embed txclaim.sql
+	txClaimSource string
+	//go:embed txfinish.sql
+	txFinishSource string
+	//go:embed txread.sql
+	txReadSource string
+	//go:embed txtable.sql
+	txTableSource string
+)
+
+// The savepoint separates the claim from the operation's writes.
+const (
+	setSavepoint     = "SAVEPOINT quorumlock_claimed"
+	releaseSavepoint = "RELEASE " + setSavepoint
+	undoToSavepoint  = "ROLLBACK TO " + setSavepoint
+)
+
+// replaceExpired is the action of txclaim.sql for a key whose record has expired. It is not the
+// first choice, because it locks the row even if it changes nothing.
+const replaceExpired = `UPDATE SET (` + columns + `) =
+	(excluded.fingerprint, excluded.state, excluded.owner, excluded.lease_until, 1, excluded.started_at, NULL,
+	excluded.holder, '', excluded.response, excluded.expires_at)
+WHERE r.expires_at <= clock_timestamp()`
+
+// isolationClauses holds the SQL for each supported isolation level.
+var isolationClauses = map[sql.IsolationLevel]string{
+	sql.LevelDefault:         "",
+	sql.LevelReadUncommitted: " ISOLATION LEVEL READ UNCOMMITTED",
+	sql.LevelReadCommitted:   " ISOLATION LEVEL READ COMMITTED",
+	sql.LevelRepeatableRead:  " ISOLATION LEVEL REPEATABLE READ",
+	sql.LevelSerializable:    " ISOLATION LEVEL SERIALIZABLE",
+}
+
+// restartAt returns SQL that replaces the current transaction with a new one, without returning
+// the connection to a pool.
+func restartAt(level sql.IsolationLevel) string {
+	return "ROLLBACK; BEGIN" + isolationClauses[level] + ";\n"
+}
+
+// limitTo returns a statement that shortens the transaction's timeouts to d.
+func limitTo(d time.Duration) string {
+	millis := min((micros(d)+999)/1000, math.MaxInt32) // the server's maximum
+	return strings.ReplaceAll(timeoutsSource, "{timeout}", strconv.FormatInt(millis, 10)+"ms")
+}
+
+// txStatements holds the SQL of a transactional guard.
+type txStatements struct {
+	claim, claimExpired, beginKeyless, finish, read, resolve, expired string
+}
+
+// buildTxStatements takes the table's qualified name, because an operation may change its
+// search_path. The OID separates the advisory locks of different tables.
+func buildTxStatements(table string, oid int64, execTimeout time.Duration) txStatements {
+	timeouts := limitTo(execTimeout)
+	in := func(source string, more ...string) string {
+		return strings.NewReplacer(append(more, "{table}", table, "{columns}", columns,
+			"{oid}", strconv.FormatInt(oid, 10), "{timeouts}", timeouts)...).Replace(source)
+	}
+	return txStatements{
+		claim:        in(txClaimSource, "{action}", "NOTHING"),
+		claimExpired: in(txClaimSource, "{action}", replaceExpired),
+		beginKeyless: timeouts + ";" + setSavepoint,
+		finish:       in(txFinishSource),
+		read:         in(txReadSource),
+		resolve:      in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
+		expired:      in(expiredSource),
+	}
+}

@@ -1,0 +1,94 @@
+package pgstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+// A txStore implements guardaccess.TxStore and [idempotency.Resolver]. It sends every statement
+// inside a transaction, where a pooler cannot separate it from its arguments.
+type txStore struct {
+	beginTx     beginFunc
+	isolation   sql.IsolationLevel // of operations
+	stmts       txStatements
+	ownTimeouts string // statement that limits a transaction without an operation
+	tombstone   func(idempotency.Key) []byte
+}
+
+// begin calls beginTx and explains its error.
+func (s *txStore) begin(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
+	tx, err := s.beginTx(ctx, level)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("pgstore: begin transaction: %w: the pool has no free connection, or the server does not reply", err)
+	}
+	return tx, addBeginRemedy(err)
+}
+
+// transact executes timeouts and calls f in a transaction of their own. It uses READ COMMITTED,
+// because the reads of a SERIALIZABLE transaction can abort operations.
+func (s *txStore) transact(ctx context.Context, timeouts string, f func(driverTx) error) error {
+	tx, err := s.begin(ctx, sql.LevelReadCommitted)
+	if err != nil {
+		return err
+	}
+	defer tx.rollback(ctx)
+	if _, err := tx.exec(ctx, timeouts); err != nil {
+		return err
+	}
+	if err := f(tx); err != nil {
+		return addRemedy(err)
+	}
+	return tx.commit(ctx)
+}
+
+// errExpired indicates that a key's record is still in the table, but has expired.
+var errExpired = fmt.Errorf("%w: it has expired", idempotency.ErrNotFound)
+
+// read returns the row for k and the server's time, or [idempotency.ErrNotFound] or errExpired.
+func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key) (r row, now time.Time, err error) {
+	err = tx.queryRow(ctx, append(r.scanTargets(), &now), s.stmts.read, k.String())
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		err = idempotency.ErrNotFound
+	case err == nil && !r.expiresAt.After(now):
+		err = errExpired
+	}
+	return r, now, err
+}
+
+func (s *txStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
+	var r row
+	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
+		r, _, err = s.read(ctx, tx, k)
+		return err
+	})
+	if err != nil {
+		return idempotency.Record{}, err
+	}
+	return r.toRecord(k), nil
+}
+
+func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
+	return s.transact(ctx, s.ownTimeouts, func(tx driverTx) error {
+		var n int
+		err := tx.queryRow(ctx, []any{&n}, s.stmts.resolve, resolveArgs(r)...)
+		if err == nil && n == 0 {
+			return idempotency.ErrNotUnknown
+		}
+		return err
+	})
+}
+
+func (s *txStore) DeleteExpired(ctx context.Context, limit int) (int, error) {
+	var n int64
+	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
+		n, err = tx.exec(ctx, s.stmts.expired, limit)
+		return err
+	})
+	return int(n), err
+}

@@ -1,0 +1,84 @@
+package guardaccess
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+)
+
+// A TxStore begins the transactions of a transactional Guard. Its type arguments are the types
+// of the same names in package idempotency. A context limits only the call that it is passed
+// to, not the transaction.
+type TxStore[ClaimRequest, Claim, Key, Record any] interface {
+	// Claim begins a transaction and claims a key in it. The Tx is nil, and the transaction
+	// has ended, unless the error is nil and the outcome is Created.
+	Claim(ctx context.Context, r ClaimRequest) (Tx, Claim, error)
+
+	// Begin begins a transaction that has no record.
+	Begin(ctx context.Context) (Tx, error)
+
+	// Get reads a committed record.
+	Get(ctx context.Context, k Key) (Record, error)
+
+	// DeleteExpired deletes up to limit expired records and returns their number.
+	DeleteExpired(ctx context.Context, limit int) (int, error)
+}
+
+// A Tx is the open transaction of one execution. The Guard calls exactly one of Commit, Reject
+// and Rollback, which end the transaction even if they fail.
+type Tx interface {
+	// Handle returns the driver's transaction.
+	Handle() any
+
+	// Commit stores response in the record, if there is one, and commits. After an error, the
+	// transaction may have committed, unless the error wraps ErrRolledBack.
+	Commit(ctx context.Context, response []byte) error
+
+	// Reject is like Commit, but first undoes the operation's writes.
+	Reject(ctx context.Context, response []byte) error
+
+	// Rollback undoes the operation's writes and the claim.
+	Rollback(ctx context.Context) error
+
+	// Interrupt rolls back while the operation still runs, if the driver allows that.
+	Interrupt()
+}
+
+var (
+	// ErrReject asks the Guard to end with Tx.Reject. An idempotency.Func returns it, unwrapped,
+	// together with the result to store.
+	ErrReject = errors.New("the request was rejected")
+
+	// ErrRolledBack indicates that a transaction is known not to have committed.
+	ErrRolledBack = errors.New("the transaction was rolled back")
+
+	// ErrEnded indicates that the operation ended the transaction, which may have committed.
+	ErrEnded = errors.New("the operation called Commit or Rollback, which only the guard may do")
+
+	// ErrStatementFailed indicates that the transaction could not commit because the operation
+	// ignored an error.
+	ErrStatementFailed = errors.New("the operation reported success after a failed statement")
+
+	// ErrTimeout is the cause of the context of an execution that took too long.
+	ErrTimeout = fmt.Errorf("the operation exceeded ExecTimeout: %w", context.DeadlineExceeded)
+)
+
+// A Scope links the context of an execution to its transaction.
+type Scope struct {
+	Handle   any         // the result of Tx.Handle
+	Returned atomic.Bool // the operation has returned
+}
+
+type scopeKey struct{}
+
+// WithScope returns a context that carries s.
+func WithScope(ctx context.Context, s *Scope) context.Context {
+	return context.WithValue(ctx, scopeKey{}, s)
+}
+
+// ScopeOf returns the Scope of ctx, or nil.
+func ScopeOf(ctx context.Context) *Scope {
+	s, _ := ctx.Value(scopeKey{}).(*Scope)
+	return s
+}
