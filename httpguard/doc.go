@@ -13,6 +13,10 @@
 // identity, so authentication and authorization must run first. Compression
 // middleware, if used, must also run first.
 //
+// For a handler that writes only to one PostgreSQL database, give Idempotent a
+// guard from [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard].
+// The writes and the stored response then commit together.
+//
 // # Limitations
 //
 // SubmitOnce detects duplicates only until the handler returns or the

@@ -126,10 +126,12 @@ func ExampleIdempotent() {
 // response is stored. On the next retry, the Reconciler finds the order and
 // supplies the response.
 func ExampleResponse_Result() {
-	orderByKey := map[string]string{"req-001": "o1001"} // stand-in for the orders table
+	type userAndKey struct{ user, key string }
+	orders := map[userAndKey]string{{"u1001", "req-001"}: "o1001"} // stand-in for the orders table
 	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{
 		Reconciler: func(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {
-			id, there := orderByKey[r.Key.Value]
+			// Match the user too: another user may have chosen the same key.
+			id, there := orders[userAndKey{r.Key.Principal, r.Key.Value}]
 			if !there {
 				// This is safe only because a unique constraint on (user, key)
 				// rejects a stale write from the earlier attempt.

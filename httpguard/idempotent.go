@@ -2,6 +2,7 @@ package httpguard
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 const (
@@ -44,34 +46,73 @@ const (
 //
 // Idempotent returns an error if guard is nil or cfg is invalid. The error
 // names the invalid field and the accepted values.
+//
+// # Transactional guards
+//
+// With a guard from
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard], the
+// handler runs in a database transaction, even if the request has no key.
+// Nothing of its final response is sent until that transaction has ended:
+//
+//   - A status below 400 commits, even if the body reports a failure.
+//   - Any other status undoes the handler's writes. The response is stored if
+//     its [Effect] is [Final]. Otherwise a retry runs the handler again, as it
+//     does after a panic or a timeout.
+//   - [Run.Means] with Final commits and stores any status.
+//   - If the commit fails or is not confirmed, the client receives status 503.
+//
+// The client receives a 500 that names the mistake if the handler writes no
+// response, exceeds MaxResponse, calls Commit or Rollback, or reports a success
+// that cannot be committed.
 func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handler) http.Handler, error) {
+	ownLimit := cfg.MaxResponse
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if guard == nil {
-		return nil, errors.New("httpguard: guard is nil: create one with idempotency.New")
+		return nil, errors.New("httpguard: guard is nil: create one with pgstore.NewTxGuard or idempotency.New")
 	}
-	i := &idempotent{IdempotentConfig: cfg, guard: guard, listed: headerSet(cfg.StoreHeaders...)}
+	guardConfig := guardInternals.Config(guard)
+	i := &idempotent{
+		IdempotentConfig: cfg, guard: guard, listed: headerSet(cfg.StoreHeaders...),
+		transactional: guardInternals.IsTransactional(guard), reconciles: guardConfig.Reconciler != nil,
+	}
+	if i.transactional {
+		if cfg.RunDegraded {
+			return nil, fmt.Errorf("httpguard: %w: IdempotentConfig.RunDegraded is set, but a transactional guard cannot run a handler without its database", idempotency.ErrInvalid)
+		}
+		guardLimit := int64(guardConfig.MaxResponse)
+		i.MaxResponse = min(cmp.Or(ownLimit, guardLimit), guardLimit)
+	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { i.serve(w, r, next) })
 	}, nil
 }
 
+var guardInternals = guardaccess.Internals.(interface {
+	Config(*idempotency.Guard) idempotency.Config
+	IsTransactional(*idempotency.Guard) bool
+	DoKeyless(ctx context.Context, g *idempotency.Guard, operation, principal string, fn idempotency.Func) (idempotency.Info, error)
+})
+
 type idempotent struct {
 	IdempotentConfig
 	guard  *idempotency.Guard
 	listed map[string]bool // set of StoreHeaders
+
+	transactional bool // guard runs handlers in transactions
+	reconciles    bool // guard has a Reconciler
 }
 
 func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	lines := r.Header[i.KeyHeader]
-	if !slices.Contains(i.Methods, r.Method) || len(lines) == 0 && !i.Required {
+	if !slices.Contains(i.Methods, r.Method) {
 		i.decline(w, r, next)
 		return
 	}
+	lines := r.Header[i.KeyHeader]
 	if len(lines) == 0 {
-		i.keyMissingProblem().write(w, i.DocsURL)
+		i.serveKeyless(w, r, next)
 		return
 	}
 	value, err := parseKey(lines, i.StrictSyntax)
@@ -102,7 +143,23 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	request.Fingerprint, request.Alternates = prints[0], prints[1:]
+	if i.transactional {
+		i.runInTx(w, r, request, opaque, next)
+		return
+	}
 	i.runOrReplay(w, r, request, opaque, next)
+}
+
+// serveKeyless handles a request that has a guarded method but no key.
+func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	switch {
+	case i.Required:
+		i.keyMissingProblem().write(w, i.DocsURL)
+	case i.transactional:
+		i.decline(w, r, i.keylessTx(next))
+	default:
+		i.decline(w, r, next)
+	}
 }
 
 // shortenKeyPart fits text into the 255-byte limit of an idempotency.Key field
@@ -124,24 +181,30 @@ func shortenKeyPart(text string) string {
 func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
 	rec := newRecorder(w, i.MaxResponse)
 	result, info, err := i.guard.Do(r.Context(), request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		run := &Run{Execution: ex}
 		if ex.Degraded {
 			rec.Header().Set(degradedHeader, "true")
 		}
-		next.ServeHTTP(rec, r.WithContext(context.WithValue(ctx, runKey{}, run)))
-		return i.classifyResponse(ctx, run, rec)
+		return i.classifyResponse(ctx, runHandler(ctx, ex, rec, r, next), rec)
 	})
 	switch {
 	case info.Ran && err == nil && info.StoreErr != nil && i.StrictPersist && !rec.sent:
 		notStoredProblem().write(w, i.DocsURL)
 	case info.Ran:
 		rec.finish()
+	default:
+		i.answerWithoutRunning(w, r, request.Key, opaque, result, err)
+	}
+}
+
+// answerWithoutRunning replays result, or explains why the guard did not run the handler.
+func (i *idempotent) answerWithoutRunning(w http.ResponseWriter, r *http.Request, k idempotency.Key, opaque bool, result idempotency.Result, err error) {
+	switch {
 	case err == nil:
 		i.replay(w, r, result)
 	case opaque && errors.Is(err, idempotency.ErrMismatch):
 		i.notComparableProblem().write(w, i.DocsURL)
 	default:
-		i.problemForError(r, request.Key, result, err).write(w, i.DocsURL)
+		i.problemForError(r, k, result, err).write(w, i.DocsURL)
 	}
 }
 
@@ -165,13 +228,18 @@ func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *record
 	case Final:
 		return i.encodeResponse(rec), nil
 	case NoEffect:
-		return idempotency.Result{}, idempotency.NoEffect(fmt.Errorf("httpguard: response status %d", rec.status))
+		return idempotency.Result{}, idempotency.NoEffect(statusError(rec.status))
 	}
 	if cause := context.Cause(ctx); cause != nil {
-		return idempotency.Result{}, fmt.Errorf("httpguard: response status %d: %w", rec.status, cause)
+		return idempotency.Result{}, fmt.Errorf("%v: %w", statusError(rec.status), cause)
 	}
-	return idempotency.Result{}, fmt.Errorf("httpguard: response status %d", rec.status)
+	return idempotency.Result{}, statusError(rec.status)
 }
+
+// A statusError is the status of a response that is not stored.
+type statusError int
+
+func (e statusError) Error() string { return fmt.Sprintf("httpguard: response status %d", int(e)) }
 
 // encodeResponse returns the recorded response in its stored form. If the
 // response is too large, the result is a tombstone, which keeps only the status

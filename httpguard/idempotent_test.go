@@ -418,3 +418,19 @@ func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
 		t.Errorf("%d keys are held", len(keys))
 	}
 }
+
+func TestRunAgainRepeatsOnlyInterruptedRequests(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{Reconciler: idempotency.RunAgain})
+		s.claimAsCrashedOwner(time.Second)
+		wantProblem(t, s.post(), http.StatusConflict, "in-progress")
+		time.Sleep(2 * time.Second)
+		s.create = answers(http.StatusBadGateway)
+		if a := s.post(); a.status != http.StatusBadGateway {
+			t.Errorf("got status %d after the lease, want the handler's 502", a.status)
+		}
+		s.create = created
+		isOrder(t, s.post(), false)
+		isOrder(t, s.post(), true)
+	})
+}

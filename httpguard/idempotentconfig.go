@@ -15,7 +15,7 @@ type IdempotentConfig struct {
 	// Principal returns the ID of the authenticated caller, typically from the
 	// request context. Keys are scoped to the principal, so different callers
 	// never share a record. If Principal returns "", the request is rejected
-	// with status 403.
+	// with status 403, unless it has no key.
 	Principal func(*http.Request) string
 
 	// Operation returns the name of the requested operation. Keys are scoped to
@@ -37,7 +37,7 @@ type IdempotentConfig struct {
 	KeyHeader string
 
 	// Required rejects requests that have no key with status 400. If false,
-	// they reach the handler unguarded.
+	// they reach the handler without a check for duplicates.
 	Required bool
 
 	// StrictSyntax accepts only quoted keys, as the IETF draft requires. If
@@ -105,7 +105,7 @@ type IdempotentConfig struct {
 	// case Run.Degraded is true and the response has the header
 	// "Idempotency-Degraded: true". Use it only if a unique constraint in the
 	// database prevents duplicate effects. If false, such requests are rejected
-	// with status 503.
+	// with status 503. It is invalid with a transactional guard.
 	RunDegraded bool
 
 	// StrictPersist replaces the handler's response with status 503 if storing
@@ -114,7 +114,8 @@ type IdempotentConfig struct {
 	// the key in progress until the lease expires, after which the Reconciler
 	// is called.
 	//
-	// StrictPersist cannot be combined with RunDegraded.
+	// StrictPersist cannot be combined with RunDegraded. It has no effect on a
+	// transactional guard, which never sends a success that is not stored.
 	StrictPersist bool
 
 	// MaxBody is the maximum size of a request body in bytes. Larger requests
@@ -128,6 +129,9 @@ type IdempotentConfig struct {
 	// A larger response is streamed to the first client in full. Retries
 	// receive a replay-unavailable problem (status 409) with the original
 	// Location header.
+	//
+	// With a transactional guard, a larger response is rolled back and replaced
+	// with status 500. The guard's limit is then both the default and the maximum.
 	MaxResponse int64
 
 	// StoreHeaders lists additional response headers to store and replay. The

@@ -47,12 +47,16 @@ func (i *idempotent) inProgressProblem(location string, after time.Duration) pro
 }
 
 func (i *idempotent) outcomeUnknownProblem(location string, after time.Duration) problem {
-	return problem{
+	p := problem{
 		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "outcome-unknown", title: "The outcome is not known yet",
 		detail: "An earlier attempt may or may not have succeeded. Retry later with the same key. " +
 			"Do not use a new key, because the operation could be executed twice.",
 		retryAfter: max(after, time.Second), location: location,
 	}
+	if !i.reconciles {
+		p.detail += " An operator of the service may have to resolve the request before a retry can succeed."
+	}
+	return p
 }
 
 func (i *idempotent) mismatchProblem() problem {
@@ -112,6 +116,32 @@ func notStoredProblem() problem {
 	p := storeUnavailableProblem()
 	p.detail = "The request may have been processed, but its result could not be stored. Retry later with the same key."
 	return p
+}
+
+func keylessUnavailableProblem() problem {
+	p := storeUnavailableProblem()
+	p.detail = "The request was not processed. Retry later."
+	return p
+}
+
+// keylessNotCommittedProblem invites no retry, because nothing would recognize it as one.
+func keylessNotCommittedProblem() problem {
+	p := storeUnavailableProblem()
+	p.detail = "The request may have been processed. It had no idempotency key, so sending it again could execute the operation twice."
+	p.retryAfter = 0
+	return p
+}
+
+func rolledBackProblem(what mistake) problem {
+	return handlerFailedProblem("The handler " + string(what) + ". Its transaction was rolled back.")
+}
+
+func txEndedProblem() problem {
+	return handlerFailedProblem("The handler called Commit or Rollback, which only the guard may do. The request may have been processed.")
+}
+
+func handlerFailedProblem(detail string) problem {
+	return problem{status: http.StatusInternalServerError, name: "handler-failed", title: "The handler failed", detail: detail}
 }
 
 func replayUnavailableProblem(location string) problem {

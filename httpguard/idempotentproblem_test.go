@@ -1,6 +1,7 @@
 package httpguard
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -415,5 +416,26 @@ func TestKeyInvalidProblemNamesCause(t *testing.T) {
 		if !strings.Contains(a.body, c.want) || s.runs.Load() != 0 {
 			t.Errorf("%s: %s, %d runs", c.name, a.body, s.runs.Load())
 		}
+	}
+}
+
+func TestOutcomeUnknownNamesOperatorOnlyWithoutReconciler(t *testing.T) {
+	cannotTell := func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+		return idempotency.CannotTell("the provider is down"), nil
+	}
+	for _, reconciler := range []idempotency.Reconciler{nil, cannotTell} {
+		bubble.Test(t, func(t *testing.T) {
+			s := newService(t, IdempotentConfig{}, idempotency.Config{Reconciler: reconciler})
+			s.create = answers(http.StatusInternalServerError)
+			s.post()
+			a := s.post()
+			wantProblem(t, a, http.StatusConflict, "outcome-unknown")
+			if got, want := strings.Contains(a.body, "operator"), reconciler == nil; got != want {
+				t.Errorf("names an operator: %t, want %t: %s", got, want, a.body)
+			}
+			if a.header.Get("Retry-After") != "30" || !strings.Contains(a.body, "Do not use a new key") {
+				t.Errorf("got %v %s, want Retry-After and the warning against a new key", a.header, a.body)
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@ package httpguard
 
 import (
 	"bytes"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -36,11 +37,23 @@ type recorder struct {
 	body     bytes.Buffer
 	flushed  int  // body length at the first Flush, or -1
 	sent     bool // sending to the client has started
+
+	neverStream bool // fail writes beyond limit, because the response must wait for a commit
+	overflowed  bool // such a write has failed
 }
 
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
 	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declared: -1, flushed: -1}
 }
+
+// newTxRecorder returns a recorder that sends no final response until finish is called.
+func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
+	r := newRecorder(w, limit)
+	r.neverStream = true
+	return r
+}
+
+var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 
 // Header implements http.ResponseWriter.
 func (r *recorder) Header() http.Header { return r.header }
@@ -75,7 +88,8 @@ func (r *recorder) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		r.implied = false // an empty write commits the current headers
 	}
-	if r.written += int64(len(p)); r.declared >= 0 && r.written > r.declared {
+	r.written += int64(len(p))
+	if r.declared >= 0 && r.written > r.declared {
 		return 0, http.ErrContentLength // buffering p would make the server reject the whole body
 	}
 	switch {
@@ -83,6 +97,9 @@ func (r *recorder) Write(p []byte) (int, error) {
 		return r.w.Write(p)
 	case int64(r.body.Len())+int64(len(p)) <= r.limit:
 		return r.body.Write(p)
+	case r.neverStream:
+		r.overflowed = true
+		return 0, errResponseTooLarge
 	}
 	if err := r.sendBuffered(); err != nil {
 		return 0, err

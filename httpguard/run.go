@@ -21,7 +21,8 @@ const (
 	NoEffect
 
 	// Ambiguous means that the operation may have taken effect. The key is not
-	// freed, and the next attempt first calls the guard's Reconciler.
+	// freed, and the next attempt first calls the guard's Reconciler. A
+	// transactional guard rolls back and frees the key instead.
 	Ambiguous
 )
 
@@ -62,12 +63,22 @@ type Run struct {
 
 // RunOf returns the [Run] associated with a handler's context, or nil if the
 // request is not guarded by [Idempotent], for example because it has no key.
+//
+// With a transactional guard, a request without a key has a Run too. Its
+// Key.Value is random, and its Key.Principal may be empty.
 func RunOf(ctx context.Context) *Run {
 	run, _ := ctx.Value(runKey{}).(*Run)
 	return run
 }
 
 type runKey struct{}
+
+// runHandler calls next as the execution ex, and returns its Run.
+func runHandler(ctx context.Context, ex *idempotency.Execution, w http.ResponseWriter, r *http.Request, next http.Handler) *Run {
+	run := &Run{Execution: ex}
+	next.ServeHTTP(w, r.WithContext(context.WithValue(ctx, runKey{}, run)))
+	return run
+}
 
 // Means sets the effect of the execution, regardless of the response status.
 // Pass [Final] after committing, so that a subsequent 500 cannot lead to a
@@ -76,6 +87,9 @@ type runKey struct{}
 //
 // A panic is always [Ambiguous]. Final is also treated as Ambiguous if the
 // handler returns without writing a response after its context is canceled.
+//
+// With a transactional guard, Final commits the handler's writes whatever the
+// status. The other effects roll them back, and need a status of 400 or above.
 func (r *Run) Means(e Effect) {
 	if r != nil {
 		r.effect = e

@@ -1,0 +1,118 @@
+package httpguard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// runInTx is like runOrReplay for a transactional guard.
+func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
+	rec := newTxRecorder(w, i.MaxResponse)
+	result, info, err := i.guard.Do(r.Context(), request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+		ending := i.chooseEnding(runHandler(ctx, ex, rec, r, next), rec)
+		if ending != nil && ending != guardaccess.ErrReject {
+			return idempotency.Result{}, ending
+		}
+		result := i.encodeResponse(rec)
+		if result.Tombstone {
+			return idempotency.Result{}, i.tooLargeMistake()
+		}
+		return result, ending
+	})
+	if !info.Ran {
+		i.answerWithoutRunning(w, r, request.Key, opaque, result, err)
+		return
+	}
+	i.answerAfterTx(w, rec, err, notStoredProblem())
+}
+
+// keylessTx returns a handler that runs next in a transaction without a record.
+func (i *idempotent) keylessTx(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		principal := shortenKeyPart(i.Principal(r))
+		_, r, err := bufferBody(w, r, i.MaxBody) // a slow client must not hold a connection
+		if err != nil {
+			bodyProblem(r, err).write(w, i.DocsURL)
+			return
+		}
+		rec := newTxRecorder(w, i.MaxResponse)
+		info, err := guardInternals.DoKeyless(r.Context(), i.guard, shortenKeyPart(i.Operation(r)), principal,
+			func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+				return idempotency.Result{}, i.chooseEnding(runHandler(ctx, ex, rec, r, next), rec)
+			})
+		switch {
+		case info.Ran:
+			i.answerAfterTx(w, rec, err, keylessNotCommittedProblem())
+		case errors.Is(err, idempotency.ErrInvalid):
+			misconfiguredProblem().write(w, i.DocsURL)
+		default:
+			keylessUnavailableProblem().write(w, i.DocsURL)
+		}
+	})
+}
+
+// chooseEnding tells the guard how to end the transaction of a handler that has returned. It
+// returns nil to commit, guardaccess.ErrReject to commit only the record, or the reason to roll
+// back.
+func (i *idempotent) chooseEnding(run *Run, rec *recorder) error {
+	switch {
+	case rec.status == 0: // a router may be about to send an error
+		return mistake("wrote no response")
+	case rec.overflowed:
+		return i.tooLargeMistake()
+	case run.effect == Final:
+		return nil
+	}
+	effect := run.effect
+	if effect == 0 {
+		effect = i.Decide(rec.status)
+	}
+	success := rec.status < http.StatusBadRequest
+	switch {
+	case success && effect == Final:
+		return nil
+	case success:
+		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.status))
+	case effect == Final:
+		return guardaccess.ErrReject
+	case effect == NoEffect:
+		return idempotency.NoEffect(statusError(rec.status))
+	}
+	return statusError(rec.status)
+}
+
+// A mistake says what a handler did that prevents both a commit and its response. The text is
+// sent to the client.
+type mistake string
+
+func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
+
+func (i *idempotent) tooLargeMistake() mistake {
+	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", i.MaxResponse))
+}
+
+// answerAfterTx sends the handler's response if it is true, given the guard's error. Otherwise it
+// sends a problem, which is notCommitted if the database is at fault.
+func (i *idempotent) answerAfterTx(w http.ResponseWriter, rec *recorder, err error, notCommitted problem) {
+	what, isMistake := errors.AsType[mistake](err)
+	_, reportedFailure := errors.AsType[statusError](err)
+	switch {
+	case errors.Is(err, guardaccess.ErrEnded):
+		txEndedProblem().write(w, i.DocsURL)
+	case err == nil, reportedFailure:
+		rec.finish()
+	case errors.Is(err, guardaccess.ErrTimeout):
+		rolledBackProblem("exceeded ExecTimeout").write(w, i.DocsURL)
+	case errors.Is(err, guardaccess.ErrStatementFailed):
+		rolledBackProblem("reported success after a failed statement").write(w, i.DocsURL)
+	case isMistake:
+		rolledBackProblem(what).write(w, i.DocsURL)
+	default:
+		notCommitted.write(w, i.DocsURL)
+	}
+}
