@@ -42,10 +42,12 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
-	page := strings.Join(slices.Concat(lines(t, "../docs/jobs.md"), lines(t, "../docs/servers.md")), "\n")
+	page := strings.Join(slices.Concat(lines(t, "../docs/jobs.md"), lines(t, "../docs/servers.md"), lines(t, "../docs/http.md")), "\n")
 	for name, file := range map[string]string{
 		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
 		"doOnBoth": "test/failover/migration_test.go",
+		"routes":   "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
+		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 	} {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
@@ -215,7 +217,7 @@ func anchors(page []string) (names []string) {
 // packages lists the packages that snippets may use without an import.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
-	"fnv": "hash/fnv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
+	"fnv": "hash/fnv", "sha256": "crypto/sha256", "strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
 	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",

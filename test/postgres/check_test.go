@@ -94,6 +94,8 @@ func TestCheckReportsDurabilityRisks(t *testing.T) {
 	defer standby.Close()
 	until(t, ctx, db, "SELECT count(*) > 0 FROM pg_stat_replication WHERE state = 'streaming'")
 	wantCheck(t, "asynchronous standby", s, "synchronous_standby_names is empty")
+	_, err = pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
+	wantErr(t, "NewTxGuard with an asynchronous standby", err, nil)
 	set(t, ctx, db, "synchronous_standby_names", "*")
 	wantCheck(t, "synchronous standby", s, "")
 	_, copied := openStore(t, "", "pgx", standby.DSN("postgres"))

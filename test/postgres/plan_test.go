@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -240,6 +241,16 @@ func storeCalls(t *testing.T, db *sql.DB, s *pgstore.Store) []call {
 		{"DeleteExpired (all remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"DeleteExpired (none remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"Check", "", s.Check},
+		{"transactional guard", "", func(ctx context.Context) error {
+			g, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
+			must(t, err)
+			for range 2 {
+				_, _, err = g.Do(ctx, requestFor("in transaction"), respondWith(new(atomic.Int32), "o1001"))
+				must(t, err)
+			}
+			wantErr(t, "Resolve", g.Resolve(ctx, order, 1, idempotency.DidNotHappen()), idempotency.ErrNotUnknown)
+			return g.Wait(ctx)
+		}},
 	}
 	for _, f := range []idempotency.Filter{{}, {Due: true}, {State: idempotency.StateUnknown}, {State: idempotency.StateSuccess}} {
 		calls = append(calls, call{fmt.Sprintf("List %+v", f), "", func(ctx context.Context) error {

@@ -20,7 +20,7 @@ import (
 
 // pooler starts PgBouncer in front of the shared server for the duration of the
 // test.
-func pooler(t *testing.T, mode string) *pgproc.Bouncer {
+func pooler(t testing.TB, mode string) *pgproc.Bouncer {
 	t.Helper()
 	pgproc.RequireBouncer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -118,6 +118,64 @@ func TestCheckDetectsPoolerThatRotatesSessions(t *testing.T) {
 	db.SetMaxOpenConns(1)
 	if err := s.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "binary_parameters=yes") {
 		t.Errorf("Check returned %v, want the fix", err)
+	}
+}
+
+// A load balancer gives consecutive connections to different poolers.
+func TestCheckBehindSeveralPoolers(t *testing.T) {
+	direct, _ := newStore(t, "")
+	var poolers []string
+	for range 4 {
+		poolers = append(poolers, pooler(t, "transaction").DSN("postgres"))
+	}
+	balancer := newProxy(t, poolers...)
+	var inTransaction atomic.Bool
+	var probes atomic.Int32
+	balancer.intercept(func(m message) bool {
+		switch {
+		case !m.fromClient && m.kind == 'Z':
+			inTransaction.Store(m.body == "T")
+		case m.fromClient && m.kind == 'P' && strings.Contains(m.body, "idempotency_record"):
+			probes.Add(1)
+			if !inTransaction.Load() {
+				t.Errorf("a statement was prepared outside a transaction: %.40q", m.body)
+			}
+		}
+		return true
+	})
+	db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", "postgres", balancer.dsn)
+
+	// Two connections cannot show the sharing, so the probes run and must be harmless.
+	db.SetMaxOpenConns(2)
+	if err := s.Check(t.Context()); err != nil || probes.Load() == 0 {
+		t.Errorf("Check returned %v after %d probes, want nil after some", err, probes.Load())
+	}
+	db.SetMaxOpenConns(20)
+	wantErrText(t, s.Check(t.Context()), "binary_parameters=yes")
+}
+
+func TestCheckEndsIfPoolerHasFewSessions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	direct, _ := newStore(t, "")
+	b := pooler(t, "session")
+	console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
+	must(t, execute(t, console, "SET default_pool_size = 3"))
+	_, s := openStore(t, currentSchema(t, direct)+".idempotency_record", "postgres", b.DSN("postgres"))
+	wantErr(t, "Check", s.Check(patience(t)), nil)
+}
+
+// The manual says so.
+func TestPoolerSettingsNeedStringForJSONB(t *testing.T) {
+	pgproc.Require(t)
+	for driver, setting := range map[string]string{"postgres": "binary_parameters=yes", "pgx": "default_query_exec_mode=exec"} {
+		db, _ := openStore(t, "", driver, server.DSN("postgres")+" "+setting)
+		if _, err := db.Exec("SELECT $1::jsonb", []byte("{}")); err == nil {
+			t.Errorf("%s accepts []byte", setting)
+		}
+		_, err := db.Exec("SELECT $1::jsonb", "{}")
+		wantErr(t, setting, err, nil)
 	}
 }
 

@@ -39,7 +39,7 @@ func defaultSchema(t *testing.T) string {
 	return s.Schema()
 }
 
-func currentSchema(t *testing.T, db *sql.DB) (name string) {
+func currentSchema(t testing.TB, db *sql.DB) (name string) {
 	t.Helper()
 	must(t, db.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&name))
 	return name

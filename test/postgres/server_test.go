@@ -28,6 +28,10 @@ var server *pgproc.Server
 var admin *sql.DB
 
 func TestMain(m *testing.M) {
+	if config := os.Getenv(instanceEnv); config != "" {
+		fmt.Fprintln(os.Stderr, serveInstance(config))
+		os.Exit(1)
+	}
 	os.Exit(onServer(m))
 }
 
