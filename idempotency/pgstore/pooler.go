@@ -47,10 +47,23 @@ const (
 	// spread them over several poolers, and only two on the same pooler can share a session.
 	comparedConns = 8
 
-	// connWait limits the wait for each connection. The application may be using all others,
-	// and concurrent calls of Check may each hold some.
-	connWait = 5 * time.Second
+	// basicConns is the number of connections that reveals a single pooler.
+	basicConns = 2
 )
+
+// connWait returns how long to wait for a connection and its session. The application may be
+// using all others, concurrent calls of Check may each hold some, and a pooler in session mode may
+// have none left. A connection beyond basicConns is not worth a delay or the caller's deadline.
+func connWait(ctx context.Context, extra bool) time.Duration {
+	if !extra {
+		return 5 * time.Second
+	}
+	wait := 500 * time.Millisecond
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/4)
+	}
+	return wait
+}
 
 // errCompared tells holdConn that every connection got a session of its own.
 var errCompared = errors.New("all connections were compared")
@@ -65,9 +78,10 @@ func (s *Store) sharesSessions(ctx context.Context) (bool, error) {
 	// A pooler gives a connection the session that was used last, or the next in turn.
 	seen := map[int]bool{}
 	for i := range connsToCompare(s.pool.Stats()) {
+		extra := i >= basicConns
 		result := make(chan sessionsResult, 1)
-		holders.Go(func() { s.holdConn(held, result) })
-		got := awaitSessions(ctx, result)
+		holders.Go(func() { s.holdConn(held, extra, result) })
+		got := awaitSessions(ctx, connWait(ctx, extra), result)
 		switch {
 		case ctx.Err() != nil:
 			return false, ctx.Err()
@@ -91,7 +105,7 @@ func connsToCompare(pool sql.DBStats) int {
 	if limit == 0 {
 		return comparedConns
 	}
-	return min(comparedConns, limit, max(2, limit-pool.InUse))
+	return min(comparedConns, limit, max(basicConns, limit-pool.InUse))
 }
 
 // A sessionsResult lists the process IDs of the sessions that served one connection.
@@ -100,9 +114,9 @@ type sessionsResult struct {
 	err  error
 }
 
-// awaitSessions waits for result, but no longer than connWait.
-func awaitSessions(ctx context.Context, result <-chan sessionsResult) sessionsResult {
-	ctx, cancel := context.WithTimeout(ctx, connWait)
+// awaitSessions waits for result, but no longer than wait.
+func awaitSessions(ctx context.Context, wait time.Duration, result <-chan sessionsResult) sessionsResult {
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	select {
 	case got := <-result:
@@ -113,7 +127,7 @@ func awaitSessions(ctx context.Context, result <-chan sessionsResult) sessionsRe
 }
 
 // holdConn takes a connection, sends its sessions to result, and keeps it until ctx is done.
-func (s *Store) holdConn(ctx context.Context, result chan<- sessionsResult) {
+func (s *Store) holdConn(ctx context.Context, extra bool, result chan<- sessionsResult) {
 	conn, err := s.pool.Conn(ctx)
 	if err != nil {
 		result <- sessionsResult{err: err}
@@ -129,7 +143,7 @@ func (s *Store) holdConn(ctx context.Context, result chan<- sessionsResult) {
 	}
 	result <- sessionsResult{pids: slices.Compact(pids)}
 	<-ctx.Done()
-	if context.Cause(ctx) != errCompared {
+	if extra || context.Cause(ctx) != errCompared {
 		// Disconnect. Behind a pooler in session mode, another connection may be waiting for
 		// this session, and lib/pq cannot cancel that wait.
 		conn.Raw(func(any) error { return driver.ErrBadConn })

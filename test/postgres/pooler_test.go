@@ -151,7 +151,11 @@ func TestCheckBehindSeveralPoolers(t *testing.T) {
 		t.Errorf("Check returned %v after %d probes, want nil after some", err, probes.Load())
 	}
 	db.SetMaxOpenConns(20)
-	wantErrText(t, s.Check(t.Context()), "binary_parameters=yes")
+	var err error
+	for ctx := patience(t); err == nil; { // on a busy machine, Check may not wait for a fifth connection
+		err = s.Check(ctx)
+	}
+	wantErrText(t, err, "binary_parameters=yes")
 }
 
 func TestCheckEndsIfPoolerHasFewSessions(t *testing.T) {
@@ -163,7 +167,9 @@ func TestCheckEndsIfPoolerHasFewSessions(t *testing.T) {
 	console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
 	must(t, execute(t, console, "SET default_pool_size = 3"))
 	_, s := openStore(t, currentSchema(t, direct)+".idempotency_record", "postgres", b.DSN("postgres"))
-	wantErr(t, "Check", s.Check(patience(t)), nil)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // a usual limit at startup
+	defer cancel()
+	wantErr(t, "Check", s.Check(ctx), nil)
 }
 
 // The manual says so.
