@@ -279,7 +279,8 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, result idemp
 	// Filter the headers again: responses stored by a Reconciler or by the
 	// handler's own transaction have not been filtered.
 	length, flushed := response.Header["Content-Length"], response.Header["Transfer-Encoding"] != nil
-	if response.Header = storedHeader(nil, response.Header, i.listed); length != nil {
+	response.Header = storedHeader(nil, response.Header, i.listed)
+	if length != nil {
 		response.Header["Content-Length"] = length
 	}
 	w.Header().Set(replayedHeader, "true")

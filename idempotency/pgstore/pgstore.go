@@ -78,7 +78,7 @@ type querier interface {
 func New(db *sql.DB, c Config) (*Store, error) {
 	stmts, err := buildStatements(c.Table)
 	if err != nil {
-		return nil, fmt.Errorf("%w: pgstore.Config.%w", idempotency.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: pgstore.Config.Table %w", idempotency.ErrInvalid, err)
 	}
 	return &Store{db, db, stmts}, nil
 }

@@ -43,6 +43,8 @@ type statements struct {
 	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, expired, check string
 }
 
+// buildStatements returns the statements for table. Its error continues a
+// sentence that begins with the name of the setting.
 func buildStatements(table string) (statements, error) {
 	if table == "" {
 		table = "idempotency_record"
@@ -51,8 +53,9 @@ func buildStatements(table string) (statements, error) {
 	if !qualified {
 		schema, name = "", table
 	}
-	if !isValidIdentifier(name) || qualified && !isValidIdentifier(schema) {
-		return statements{}, fmt.Errorf("Table is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
+	badSchema := qualified && !isValidIdentifier(schema)
+	if badSchema || !isValidIdentifier(name) {
+		return statements{}, fmt.Errorf("is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
 	}
 	quoted := `"` + name + `"`
 	full, schemaExpr := quoted, "current_schema()"

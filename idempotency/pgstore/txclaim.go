@@ -17,7 +17,7 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := tx.exec(ctx, s.stmts.beginKeyless); err != nil {
+	if err := execLast(ctx, tx, s.stmts.beginKeyless); err != nil {
 		tx.rollback(ctx)
 		return nil, err
 	}
@@ -48,8 +48,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 			return idempotency.Claim{}, err
 		}
 		if n == 1 {
-			_, err := tx.exec(ctx, setSavepoint)
-			return firstAttempt(idempotency.Created), err
+			return firstAttempt(idempotency.Created), execLast(ctx, tx, setSavepoint)
 		}
 
 		// Read even if the advisory lock was taken: its holder may be another replay.
@@ -66,6 +65,15 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		}
 		statement = s.stmts.claimExpired
 	}
+}
+
+// execLast executes the last statement before the operation. If ctx ends meanwhile, lib/pq can
+// report success and yet close the connection, so the operation must not start.
+func execLast(ctx context.Context, tx driverTx, statement string) error {
+	if _, err := tx.exec(ctx, statement); err != nil {
+		return err
+	}
+	return ctx.Err()
 }
 
 // retentionMargin returns the time that a claim adds to the retention. An operation that ends

@@ -66,6 +66,8 @@ func (t *operationTx) fail(ctx context.Context, err error) error {
 		return guardaccess.ErrEnded
 	case sqlState(err) == "25P02":
 		err = guardaccess.ErrStatementFailed
+	case sqlState(err) == "42501": // the claim had the privileges, so do not suggest a GRANT
+		return fmt.Errorf("%w: %w: if the operation switches roles, it must switch back, as with SET LOCAL ROLE NONE", guardaccess.ErrRolledBack, err)
 	case sqlState(err) == "" && ctx.Err() == nil:
 		err = fmt.Errorf("%w: the connection was lost, or the operation did not close its Rows", err)
 	}

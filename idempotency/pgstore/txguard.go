@@ -84,7 +84,8 @@ func NewTxGuard(ctx context.Context, db *sql.DB, c TxConfig) (*idempotency.Guard
 // nil if no Guard from [NewTxGuard] runs that operation, as for a GET request.
 //
 // The transaction is valid until the operation returns. The operation must close its Rows, and
-// must not call Commit or Rollback, even with defer. It may use savepoints.
+// must not call Commit or Rollback, even with defer. It may use savepoints. If it switches roles,
+// it must switch back, so that the Guard can write the record.
 func Tx(ctx context.Context) *sql.Tx { return handleOf[*sql.Tx](ctx) }
 
 // handleOf returns the driver's transaction, or the zero value if ctx has none of type X.
@@ -106,7 +107,7 @@ var guardInternals = guardaccess.Internals.(interface {
 func newTxGuard(ctx context.Context, c TxConfig, begin beginFunc) (*idempotency.Guard, error) {
 	base, err := buildStatements(c.Table)
 	if err != nil {
-		return nil, fmt.Errorf("%w: pgstore.TxConfig.%w", idempotency.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: pgstore.TxConfig.Table %w", idempotency.ErrInvalid, err)
 	}
 	if _, ok := isolationClauses[c.Isolation]; !ok {
 		return nil, fmt.Errorf("%w: pgstore.TxConfig.Isolation is %v: want Read Committed, Repeatable Read or Serializable", idempotency.ErrInvalid, c.Isolation)

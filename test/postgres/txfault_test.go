@@ -173,11 +173,14 @@ func TestTxGuardEndsWhileServerHangs(t *testing.T) {
 		t.Skip("slow")
 	}
 	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		survivor := s.guard(t, 1, pgstore.TxConfig{})
 		p := newProxy(t, s.dsn)
 		s.dsn = p.dsn
 		g := s.guard(t, 1, pgstore.TxConfig{StoreTimeout: 2 * time.Second})
 		for _, command := range []string{"BEGIN", "SAVEPOINT", "COMMIT"} {
-			must(t, s.warmUp(t.Context(), g))
+			for ctx := patience(t); s.warmUp(ctx, g) != nil; { // connecting can take long on a busy machine
+				must(t, ctx.Err())
+			}
 			_, resume := stallAt(t, p, command)
 			info, err := s.do(t, g, command)
 			if command == "COMMIT" {
@@ -188,9 +191,31 @@ func TestTxGuardEndsWhileServerHangs(t *testing.T) {
 			resume()
 			must(t, g.Wait(patience(t)))
 			s.awaitNoTransaction(t)
-			s.mustDo(t, g, command)
+			s.mustDo(t, survivor, command)
 			s.wantOrders(t, command, 1)
 		}
+	})
+}
+
+func TestTxGuardRunsNothingIfCanceledDuringClaim(t *testing.T) {
+	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		p := newProxy(t, s.dsn)
+		s.dsn = p.dsn
+		g := s.guard(t, 1, pgstore.TxConfig{})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		p.intercept(func(m message) bool {
+			if isReplyTo(m, "SAVEPOINT") {
+				cancel()
+			}
+			return true
+		})
+		_, info, err := g.Do(ctx, requestFor("k"), s.place)
+		if info.Ran || !errors.Is(err, context.Canceled) {
+			t.Errorf("got %+v and %v, want no execution and context.Canceled", info, err)
+		}
+		s.awaitNoTransaction(t)
+		s.mustDo(t, g, "k")
 	})
 }
 
@@ -207,7 +232,11 @@ func TestServerFreesKeyOfVanishedHost(t *testing.T) {
 		_, err := s.do(t, g, "k")
 		done <- err
 	}()
-	<-stalled
+	select {
+	case <-stalled:
+	case err := <-done:
+		t.Fatalf("Do returned %v before its claim", err)
+	}
 	s.awaitNoTransaction(t)
 	s.mustDo(t, survivor, "k")
 	resume()

@@ -240,6 +240,14 @@ func TestTxGuardToleratesChangeOfSearchPath(t *testing.T) {
 	s.wantOrders(t, "k", 1)
 }
 
+func TestTxGuardExplainsChangeOfRole(t *testing.T) {
+	s := newShop(t, directDrivers[0])
+	_, _, err := s.guard(t, 1, pgstore.TxConfig{}).Do(t.Context(), orderRequest, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+		return o1001, txExec(ctx, "SET LOCAL ROLE pg_monitor")
+	})
+	wantErrText(t, err, "SET LOCAL ROLE NONE")
+}
+
 func TestTxGuardDeletesExpiredRecords(t *testing.T) {
 	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
 		var batches atomic.Int32

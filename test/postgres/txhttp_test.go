@@ -107,6 +107,8 @@ func TestTxGuardResponseMatchesWhatCommitted(t *testing.T) {
 		{"NoEffect, 409", 0, 409, "", 0, runs},
 		{"500", httpguard.Final, 500, "", 0, replays},
 		{"SAVEPOINT own, SELECT 1/0, ROLLBACK TO own, 201", 0, 201, "", 1, replays},
+		{"SET LOCAL ROLE pg_monitor, SET LOCAL ROLE NONE, 201", 0, 201, "", 1, replays},
+		{"SET LOCAL ROLE pg_monitor, 409", 0, 409, "", 0, replays},
 
 		{"NoEffect, 201", 0, 500, rollback, 0, runs},
 		{"Ambiguous, 302", 0, 500, rollback, 0, runs},
