@@ -56,8 +56,17 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		if !errors.Is(err, idempotency.ErrNotFound) {
 			return claim, err
 		}
+		if attempt == maxAttempts {
+			return firstAttempt(idempotency.InProgress), nil
+		}
 		mayBeFree := raced || errors.Is(err, errExpired)
-		if !mayBeFree || attempt == maxAttempts {
+		if !mayBeFree {
+			// Either a record is not yet committed, or it was just deleted or rolled back.
+			if err := tx.queryRow(ctx, []any{&mayBeFree}, s.stmts.tryLock, r.Key.String()); err != nil {
+				return idempotency.Claim{}, err
+			}
+		}
+		if !mayBeFree {
 			return firstAttempt(idempotency.InProgress), nil
 		}
 		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {

@@ -10,5 +10,5 @@ INSERT INTO {table} AS r
 SELECT $1::text, $2, 'SUCCESS', set_config('quorumlock.owner', $3, true), now(), 1, now(), $4, '', $5::bytea,
 	now() + $6::bigint * interval '1 microsecond'
 FROM ({timeouts}) AS timeouts
-WHERE pg_try_advisory_xact_lock(hashtextextended($1::text, {oid}))
+WHERE {trylock}
 ON CONFLICT (key) DO {action}

@@ -59,20 +59,22 @@ func limitTo(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, beginKeyless, finish, read, resolve, expired string
+	claim, claimExpired, tryLock, beginKeyless, finish, read, resolve, expired string
 }
 
 // buildTxStatements takes the table's qualified name, because an operation may change its
 // search_path. The OID separates the advisory locks of different tables.
 func buildTxStatements(table string, oid int64, execTimeout time.Duration) txStatements {
 	timeouts := limitTo(execTimeout)
+	tryLock := "pg_try_advisory_xact_lock(hashtextextended($1::text, " + strconv.FormatInt(oid, 10) + "))"
 	in := func(source string, more ...string) string {
 		return strings.NewReplacer(append(more, "{table}", table, "{columns}", columns,
-			"{oid}", strconv.FormatInt(oid, 10), "{timeouts}", timeouts)...).Replace(source)
+			"{trylock}", tryLock, "{timeouts}", timeouts)...).Replace(source)
 	}
 	return txStatements{
 		claim:        in(txClaimSource, "{action}", "NOTHING"),
 		claimExpired: in(txClaimSource, "{action}", replaceExpired),
+		tryLock:      "SELECT " + tryLock,
 		beginKeyless: timeouts + ";" + setSavepoint,
 		finish:       in(txFinishSource),
 		read:         in(txReadSource),

@@ -266,3 +266,29 @@ func TestTxGuardKeepsRecordThatReplacedExpiredOne(t *testing.T) {
 	}
 	s.wantOrders(t, "k", 2) // one for each retention period
 }
+
+// Another guard deletes the expired record after it has blocked a claim, and before it is read.
+func TestTxGuardClaimsKeyWhoseExpiredRecordWasJustDeleted(t *testing.T) {
+	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		first := s.guard(t, 1, pgstore.TxConfig{})
+		s.mustDo(t, first, "k")
+		must(t, first.Wait(t.Context()))
+		must(t, elapse(s.db)(t.Context(), requestFor("k").Key, 25*time.Hour))
+		p := newProxy(t, s.dsn)
+		s.dsn = p.dsn
+		g := s.guard(t, 1, pgstore.TxConfig{})
+		var deleted atomic.Bool
+		p.intercept(func(m message) bool {
+			if isReplyTo(m, "INSERT 0 0") {
+				_, err := s.db.ExecContext(t.Context(), "DELETE FROM idempotency_record")
+				deleted.Store(err == nil)
+			}
+			return true
+		})
+		s.mustDo(t, g, "k")
+		if !deleted.Load() {
+			t.Error("the record was not deleted during the claim")
+		}
+		s.wantOrders(t, "k", 2) // one for each retention period
+	})
+}
