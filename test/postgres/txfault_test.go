@@ -249,8 +249,7 @@ func TestTxGuardKeepsRecordThatReplacedExpiredOne(t *testing.T) {
 	s := newShop(t, directDrivers[0])
 	quick := s.guard(t, 1, pgstore.TxConfig{})
 	s.mustDo(t, quick, "k")
-	must(t, quick.Wait(t.Context()))
-	must(t, elapse(s.db)(t.Context(), requestFor("k").Key, 25*time.Hour))
+	s.expire(t, quick, "k")
 	p := newProxy(t, s.dsn)
 	s.dsn = p.dsn
 	slow := s.guard(t, 1, pgstore.TxConfig{})
@@ -272,8 +271,7 @@ func TestTxGuardClaimsKeyWhoseExpiredRecordWasJustDeleted(t *testing.T) {
 	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
 		first := s.guard(t, 1, pgstore.TxConfig{})
 		s.mustDo(t, first, "k")
-		must(t, first.Wait(t.Context()))
-		must(t, elapse(s.db)(t.Context(), requestFor("k").Key, 25*time.Hour))
+		s.expire(t, first, "k")
 		p := newProxy(t, s.dsn)
 		s.dsn = p.dsn
 		g := s.guard(t, 1, pgstore.TxConfig{})

@@ -53,8 +53,7 @@ func TestTxGuardCommitsOneOfManyDuplicates(t *testing.T) {
 					}
 				})
 				s.wantOrders(t, key, want)
-				must(t, g.Wait(t.Context()))
-				must(t, elapse(s.db)(t.Context(), requestFor(key).Key, 25*time.Hour))
+				s.expire(t, g, key)
 			}
 		}
 	})

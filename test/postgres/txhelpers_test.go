@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -217,6 +218,14 @@ func (s *shop) mustDo(t *testing.T, g *idempotency.Guard, key string) idempotenc
 	info, err := s.do(t, g, key)
 	must(t, err)
 	return info
+}
+
+// expire ages a record beyond the default retention. It first waits for g, whose background work
+// could otherwise delete the record.
+func (s *shop) expire(t *testing.T, g *idempotency.Guard, key string) {
+	t.Helper()
+	must(t, g.Wait(t.Context()))
+	must(t, elapse(s.db)(t.Context(), requestFor(key).Key, 25*time.Hour))
 }
 
 func requestFor(key string) idempotency.Request {
