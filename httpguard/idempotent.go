@@ -93,7 +93,7 @@ func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handl
 var guardInternals = guardaccess.Internals.(interface {
 	Config(*idempotency.Guard) idempotency.Config
 	IsTransactional(*idempotency.Guard) bool
-	DoKeyless(ctx context.Context, g *idempotency.Guard, operation, principal string, fn idempotency.Func) (idempotency.Info, error)
+	DoUnrecorded(ctx context.Context, g *idempotency.Guard, operation, principal string, fn idempotency.Func) (idempotency.Info, error)
 })
 
 type idempotent struct {

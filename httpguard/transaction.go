@@ -41,7 +41,7 @@ func (i *idempotent) keylessTx(next http.Handler) http.Handler {
 			return
 		}
 		rec := newTxRecorder(w, i.MaxResponse)
-		info, err := guardInternals.DoKeyless(r.Context(), i.guard, shortenKeyPart(i.Operation(r)), principal,
+		info, err := guardInternals.DoUnrecorded(r.Context(), i.guard, shortenKeyPart(i.Operation(r)), principal,
 			func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				return idempotency.Result{}, i.chooseEnding(runHandler(ctx, ex, rec, r, next), rec)
 			})

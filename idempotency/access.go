@@ -3,6 +3,7 @@ package idempotency
 import (
 	"context"
 	"crypto/rand"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
@@ -18,7 +19,8 @@ func (internals) NewTxGuard(s txStore, c Config) (*Guard, error) {
 	if err := c.validateTx(); err != nil {
 		return nil, err
 	}
-	return &Guard{txStore: s, records: s, config: c}, nil
+	state := &guardState{expiry: expirySchedule{interval: min(expiryInterval, c.Retention)}}
+	return &Guard{txStore: s, records: s, config: c, guardState: state}, nil
 }
 
 // Config returns the settings of g, with defaults applied.
@@ -27,11 +29,17 @@ func (internals) Config(g *Guard) Config { return g.config }
 // IsTransactional reports whether g comes from NewTxGuard.
 func (internals) IsTransactional(g *Guard) bool { return g.txStore != nil }
 
-// DoKeyless is like the Do of a transactional Guard, but keeps no record. The execution's key
+// WithWait returns a view of g whose duplicates wait up to d.
+func (internals) WithWait(g *Guard, d time.Duration) *Guard { return g.withWait(d) }
+
+// WithWindow returns a view of g for requests without a key.
+func (internals) WithWindow(g *Guard, window time.Duration) *Guard { return g.withWindow(window) }
+
+// DoUnrecorded is like the Do of a transactional Guard, but keeps no record. The execution's key
 // has a random Value, because the operation may pass it to other systems.
-func (internals) DoKeyless(ctx context.Context, g *Guard, operation, principal string, fn Func) (Info, error) {
+func (internals) DoUnrecorded(ctx context.Context, g *Guard, operation, principal string, fn Func) (Info, error) {
 	r := Request{Key: Key{Operation: operation, Principal: principal, Value: rand.Text()}}
-	_, info, err := (&txCall{guard: g, request: r, keyless: true}).do(ctx, fn)
+	_, info, err := (&txCall{guard: g, request: r, unrecorded: true}).do(ctx, fn)
 	return info, err
 }
 

@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -27,10 +28,16 @@ type Execution struct {
 	Degraded bool
 
 	guard       *Guard
+	record      Key // differs from Key if the request has no key
 	owner       Token
 	fingerprint fingerprint.Print
 	startedAt   time.Time // by the store's clock; zero if Degraded
-	reconciled  bool      // the Reconciler returned DidNotHappen
+	reconciled  bool      // earlier attempts need no further reconciliation
+}
+
+// newExecution returns an execution of r with a new owner token.
+func (g *Guard) newExecution(r Request) *Execution {
+	return &Execution{Key: g.executionKey(r.Key), guard: g, record: r.Key, owner: NewToken(), fingerprint: r.Fingerprint}
 }
 
 // Completion returns the request that stores r as the execution's result. It is
@@ -38,7 +45,7 @@ type Execution struct {
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
 func (ex *Execution) Completion(r Result) CompleteRequest {
 	return CompleteRequest{
-		Key: ex.Key, Owner: ex.owner, Response: ex.guard.encodeResult(ex.Key, r),
+		Key: ex.record, Owner: ex.owner, Response: ex.guard.encodeResult(ex.record, r),
 		Retention: ex.guard.config.Retention, Fingerprint: ex.fingerprint,
 		Attempt: max(ex.Attempt, 1), StartedAt: ex.startedAt,
 	}
@@ -56,5 +63,5 @@ func (g *Guard) encodeResult(k Key, r Result) []byte {
 // String returns the operation name, key digest and attempt number, for use in
 // logs. It does not include the key itself.
 func (ex *Execution) String() string {
-	return fmt.Sprintf("%s %s attempt %d", ex.Key.Operation, ex.Key.Digest(), ex.Attempt)
+	return fmt.Sprintf("%s %s attempt %d", ex.Key.Operation, cmp.Or(ex.record, ex.Key).Digest(), ex.Attempt)
 }

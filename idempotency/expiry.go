@@ -18,6 +18,8 @@ const (
 // An expirySchedule decides when a transactional Guard deletes expired records. Requests start
 // each pass, so an idle Guard has no goroutine or timer, and needs no Close.
 type expirySchedule struct {
+	interval time.Duration // between two passes
+
 	mu      sync.Mutex // guards the fields below
 	running bool
 	ended   clock.Instant // when the last pass ended
@@ -49,7 +51,7 @@ func (g *Guard) startExpiry() {
 	}
 	ctx := context.Background()
 	g.runAfter(ctx, 0, func() {
-		pause := min(expiryInterval, g.config.Retention)
+		pause := g.expiry.interval
 		defer func() { g.expiry.finish(g.config.Clock.Now(), pause) }()
 		if more := g.deleteExpired(ctx); more {
 			pause = 0

@@ -3,6 +3,7 @@ package idempotency
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -18,7 +19,18 @@ type Guard struct {
 	txStore txStore      // nil unless the Guard is transactional
 	records recordGetter // store or txStore
 	config  Config
+
+	// Package httpguard sets these on copies of a Guard, called views.
+	wait    time.Duration // see withWait
+	keyless bool          // see withWindow
+
+	*guardState
+}
+
+// guardState is what a Guard shares with its views.
+type guardState struct {
 	calls   callTracker    // executions, store calls and pending cleanup
+	rooms   waitRooms      // duplicates that wait
 	unknown unknownTracker // used only with Trace.Swept
 	expiry  expirySchedule // used only with txStore
 }
@@ -33,7 +45,7 @@ func New(s Store, c Config) (*Guard, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	return &Guard{store: s, records: s, config: c}, nil
+	return &Guard{store: s, records: s, config: c, guardState: new(guardState)}, nil
 }
 
 // A Request describes an operation to be executed by [Guard.Do].
@@ -163,41 +175,11 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	if err := r.validate(); err != nil {
 		return Result{}, Info{}, err
 	}
+	r.Key = g.recordKey(r.Key)
 	if g.txStore != nil {
 		return (&txCall{guard: g, request: r}).do(ctx, fn)
 	}
-	if err := ctx.Err(); err != nil {
-		return Result{}, Info{}, contextError(ctx)
-	}
-	g.calls.begin()
-	defer g.calls.end()
-	ex := &Execution{Key: r.Key, guard: g, owner: NewToken(), fingerprint: r.Fingerprint}
-	claimed := g.config.Clock.Now()
-	claimReturned := false
-	defer func() {
-		if !claimReturned { // a hook or the store panicked, so fn will not run
-			g.abandonUncertainClaim(ctx, ex)
-		}
-	}()
-	claim, err := g.claim(ctx, r, ex.owner)
-	claimReturned = true
-	if err != nil {
-		if r.RunDegraded && errors.Is(err, ErrStoreUnavailable) {
-			ex.Degraded = true
-			return g.run(ctx, ex, claimed, fn)
-		}
-		g.abandonUncertainClaim(ctx, ex)
-		return Result{}, Info{StoreErr: err}, err
-	}
-	if claim.Outcome != Created && claim.Outcome != Takeover {
-		return g.answerDuplicate(r.Key, claim)
-	}
-	ex.Attempt, ex.startedAt = claim.Record.Attempt, claim.Record.StartedAt
-	if claim.Outcome == Created {
-		return g.run(ctx, ex, claimed, fn)
-	}
-	ex.Takeover = true
-	return g.takeOver(ctx, ex, claimed, claim.Record, fn)
+	return (&leaseCall{guard: g, request: r}).do(ctx, fn)
 }
 
 // answerDuplicate returns the results of Do for a claim that did not make the
@@ -229,45 +211,40 @@ func newInProgressError(c Claim) *InProgressError {
 	}
 }
 
-func (g *Guard) claim(ctx context.Context, r Request, owner Token) (claim Claim, err error) {
-	claim, err = g.claimUntraced(ctx, r, owner)
+// A claimer claims the key of one call of [Guard.Do].
+type claimer interface {
+	// claim tries to claim the key with a new owner token.
+	claim(ctx context.Context) (Claim, error)
+
+	// release undoes the latest claim, which made the caller the owner or failed.
+	release(ctx context.Context)
+}
+
+// claimAndTrace claims the key of r, and reports the final outcome to the Claimed hook.
+func (g *Guard) claimAndTrace(ctx context.Context, r Request, c claimer) (Claim, error) {
+	returned := false
+	defer func() {
+		if !returned { // a hook or the store panicked, so the operation will not run
+			c.release(ctx)
+		}
+	}()
+	claim, err := g.claimOrWait(ctx, r, c)
 	g.traceClaim(ctx, r.Key, claim, err)
+	returned = true
 	return claim, err
 }
 
 func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
-	if claim.Outcome == Undecided && g.config.Reconciler == nil {
+	needsOperator := g.config.Reconciler == nil && !g.keyless
+	if claim.Outcome == Undecided && needsOperator {
 		ctx = guardaccess.WithoutReconciler(ctx)
 	}
 	g.config.Trace.claimed(ctx, k, claim, err)
-}
-
-// claimUntraced is like claim but does not call the Claimed hook.
-func (g *Guard) claimUntraced(ctx context.Context, r Request, owner Token) (Claim, error) {
-	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
-		return g.store.Claim(ctx, g.claimRequest(r, owner))
-	})
 }
 
 func (g *Guard) claimRequest(r Request, owner Token) ClaimRequest {
 	return ClaimRequest{
 		Key: r.Key, Fingerprint: r.Fingerprint, Alternates: r.Alternates, Owner: owner,
 		Lease: g.config.Lease, Retention: g.config.Retention, Holder: g.config.Holder,
-	}
-}
-
-// abandonUncertainClaim abandons a claim that received no reply. The store may
-// have applied the claim, which would block the key until the lease expires
-// even though nothing is running. If ctx is done, abandonUncertainClaim waits
-// only briefly for the store and retries in the background.
-func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
-	detached := context.WithoutCancel(ctx)
-	while, once := ctx, retryPolicy{1, g.config.StoreTimeout / 4}
-	if ctx.Err() != nil {
-		while, once = detached, retryPolicy{1, g.gracePeriod()}
-	}
-	err := g.abandon(while, ex, once)
-	if err != nil && !isDefinite(err) && ctx.Err() != nil {
-		g.runAfter(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
 	}
 }

@@ -116,7 +116,7 @@ func (r *renewer) renew(ctx context.Context) error {
 	r.tried = sent
 	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.held))}
 	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
-		return r.guard.store.Renew(ctx, RenewRequest{r.ex.Key, r.ex.owner, c.Lease, c.Retention})
+		return r.guard.store.Renew(ctx, RenewRequest{r.ex.record, r.ex.owner, c.Lease, c.Retention})
 	})
 	r.err = err
 	switch {

@@ -114,7 +114,7 @@ func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
 
 func (g *Guard) abandon(ctx context.Context, ex *Execution, p retryPolicy) error {
 	return g.callStore(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
-		return g.store.Abandon(ctx, AbandonRequest{ex.Key, ex.owner, ex.reconciled})
+		return g.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
 	})
 }
 
@@ -135,7 +135,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 	if !errors.Is(err, ErrLeaseLost) || ex.Degraded {
 		return err
 	}
-	claim, failure := g.claimUntraced(ctx, Request{Key: ex.Key, Fingerprint: ex.fingerprint}, ex.owner)
+	claim, failure := g.claimRecord(ctx, Request{Key: ex.record, Fingerprint: ex.fingerprint}, ex.owner)
 	if failure != nil || claim.Outcome != Created && claim.Outcome != Takeover {
 		return err // the record could not be reclaimed
 	}
@@ -145,7 +145,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
 	return g.callStore(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
 		return g.store.MarkUnknown(ctx, UnknownRequest{
-			Key: ex.Key, Owner: ex.owner, Reason: sanitizeText(reason),
+			Key: ex.record, Owner: ex.owner, Reason: sanitizeText(reason),
 			Pause: pause, Retention: g.config.Retention,
 		})
 	})

@@ -83,6 +83,9 @@ func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 		if err != nil {
 			return due, err
 		}
+		if record.isKeyless() {
+			continue
+		}
 		at, _ := slices.BinarySearchFunc(due, record, func(a, b Record) int { return a.LeaseUntil.Compare(b.LeaseUntil) })
 		if at == limit {
 			continue

@@ -202,7 +202,7 @@ func (t *Trace) claimed(ctx context.Context, k Key, c Claim, err error) {
 func (t *Trace) ran(ctx context.Context, ex *Execution, elapsed time.Duration, stored bool, err error) {
 	if t.Ran != nil {
 		t.Ran(RunEvent{
-			Operation: ex.Key.Operation, Key: ex.Key.Digest(), Attempt: ex.Attempt,
+			Operation: ex.Key.Operation, Key: ex.record.Digest(), Attempt: ex.Attempt,
 			Takeover: ex.Takeover, Degraded: ex.Degraded, Elapsed: elapsed, Err: err, Stored: stored, NoEffect: hadNoEffect(err),
 			Context: ctx,
 		})
@@ -220,7 +220,7 @@ func (t *Trace) reconciled(ctx context.Context, r Record, v Verdict, elapsed tim
 
 func (t *Trace) lost(ctx context.Context, ex *Execution, err error) {
 	if t.Lost != nil {
-		t.Lost(LostEvent{Operation: ex.Key.Operation, Key: ex.Key.Digest(), Attempt: ex.Attempt, Err: err, Context: ctx})
+		t.Lost(LostEvent{Operation: ex.Key.Operation, Key: ex.record.Digest(), Attempt: ex.Attempt, Err: err, Context: ctx})
 	}
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
@@ -14,9 +16,13 @@ type txStore = guardaccess.TxStore[ClaimRequest, Claim, Key, Record]
 // result commit together or not at all. So there is no lease, and no store call is repeated:
 // after a failure, the transaction that it belonged to is gone.
 type txCall struct {
-	guard   *Guard
-	request Request
-	keyless bool // the request has no record
+	guard      *Guard
+	request    Request
+	unrecorded bool          // the request has no record
+	arrived    clock.Instant // when the call began
+
+	ex *Execution     // of the latest claim
+	tx guardaccess.Tx // nil unless the outcome of the latest claim is Created
 }
 
 // do implements [Guard.Do].
@@ -27,16 +33,16 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	g := c.guard
 	g.calls.begin()
 	defer g.calls.end()
-	ex := &Execution{Key: c.request.Key, Attempt: 1, guard: g, owner: NewToken(), fingerprint: c.request.Fingerprint}
-	tx, claim, err := c.begin(ctx, ex.owner)
+	c.arrived = g.config.Clock.Now()
+	claim, err := c.begin(ctx)
 	if err != nil {
 		return Result{}, Info{StoreErr: err}, err
 	}
 	defer g.startExpiry()
 	if claim.Outcome != Created {
-		return g.answerDuplicate(ex.Key, claim)
+		return g.answerDuplicate(c.request.Key, claim)
 	}
-	return c.run(context.WithoutCancel(ctx), tx, ex, fn)
+	return c.run(context.WithoutCancel(ctx), c.tx, c.ex, fn)
 }
 
 func (c *txCall) validate(ctx context.Context) error {
@@ -52,9 +58,22 @@ func (c *txCall) validate(ctx context.Context) error {
 	return nil
 }
 
-// begin begins the transaction and claims the key. The Tx is nil unless the outcome is Created.
-func (c *txCall) begin(ctx context.Context, owner Token) (guardaccess.Tx, Claim, error) {
-	g, k := c.guard, c.request.Key
+// begin begins the transaction and claims the key, if the request has a record.
+func (c *txCall) begin(ctx context.Context) (Claim, error) {
+	if !c.unrecorded {
+		return c.guard.claimAndTrace(ctx, c.request, c)
+	}
+	claim, err := c.claim(ctx)
+	if err != nil {
+		c.guard.traceClaim(ctx, c.request.Key, claim, err)
+	}
+	return claim, err
+}
+
+func (c *txCall) claim(ctx context.Context) (Claim, error) {
+	g := c.guard
+	ex := g.newExecution(c.request)
+	ex.Attempt = 1
 	opened := make(chan guardaccess.Tx, 1)
 	accepted := false
 	defer func() {
@@ -63,28 +82,43 @@ func (c *txCall) begin(ctx context.Context, owner Token) (guardaccess.Tx, Claim,
 		}
 	}()
 	once := retryPolicy{1, g.config.StoreTimeout}
-	claim, err := queryStore(ctx, g, k.Operation, "claim", once, func(ctx context.Context) (Claim, error) {
+	claim, err := queryStore(ctx, g, ex.Key.Operation, "claim", once, func(ctx context.Context) (Claim, error) {
 		defer close(opened)
-		tx, claim, err := c.open(ctx, owner)
+		tx, claim, err := c.open(ctx, ex.owner)
 		opened <- tx
 		return claim, err
 	})
-	if !c.keyless || err != nil {
-		g.traceClaim(ctx, k, claim, err)
-	}
 	if err != nil {
-		return nil, Claim{}, err
+		return Claim{}, err
 	}
 	accepted = true
-	return <-opened, claim, nil
+	c.ex, c.tx = ex, <-opened
+	return claim, nil
+}
+
+func (c *txCall) release(ctx context.Context) {
+	tx := c.tx
+	c.tx = nil
+	if tx != nil {
+		c.end(context.WithoutCancel(ctx), "abandon", tx.Rollback)
+	}
 }
 
 func (c *txCall) open(ctx context.Context, owner Token) (guardaccess.Tx, Claim, error) {
-	if c.keyless {
+	if c.unrecorded {
 		tx, err := c.guard.txStore.Begin(ctx)
 		return tx, Claim{Outcome: Created}, err
 	}
-	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner))
+	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), c.overtime)
+}
+
+// overtime returns how long after its expiry a record still counts. A request without a key is a
+// duplicate if it arrived within the window, even if a busy pool or a slow commit then delays it.
+func (c *txCall) overtime() time.Duration {
+	if !c.guard.keyless {
+		return 0
+	}
+	return c.guard.config.Clock.Now().Lower(c.arrived)
 }
 
 // discard rolls back the transaction that arrives on opened, if any, in the background.

@@ -21,7 +21,8 @@ func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (
 				return nil, err
 			}
 			// An UNKNOWN record that was taken over keeps its Reason.
-			if r.State == StateUnknown || r.Reason != "" {
+			unknown := r.State == StateUnknown || r.Reason != ""
+			if unknown && !r.isKeyless() {
 				keys[r.Key] = struct{}{}
 			}
 		}

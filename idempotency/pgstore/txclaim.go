@@ -24,12 +24,12 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	return &operationTx{driverTx: tx}, nil
 }
 
-func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (guardaccess.Tx, idempotency.Claim, error) {
+func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, overtime func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
 		return nil, idempotency.Claim{}, err
 	}
-	claim, err := s.claimIn(ctx, tx, r)
+	claim, err := s.claimIn(ctx, tx, r, overtime)
 	if err != nil || claim.Outcome != idempotency.Created {
 		tx.rollback(ctx)
 		return nil, claim, addRemedy(err)
@@ -38,11 +38,12 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (guarda
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
-func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (idempotency.Claim, error) {
-	statement := s.stmts.claim
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (idempotency.Claim, error) {
+	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
+	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, s.tombstone(r.Key), retention}
+	statement, args := s.stmts.claim, record
 	for attempt := 1; ; attempt++ {
-		n, err := tx.exec(ctx, statement, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
-			s.tombstone(r.Key), micros(r.Retention)+micros(retentionMargin(r.Retention)))
+		n, err := tx.exec(ctx, statement, args...)
 		raced := sqlState(err) == "40001" // the record changed after the snapshot was taken
 		if err != nil && !raced {
 			return idempotency.Claim{}, err
@@ -52,7 +53,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		}
 
 		// Read even if the advisory lock was taken: its holder may be another replay.
-		claim, err := s.readDuplicate(ctx, tx, r)
+		claim, err := s.readDuplicate(ctx, tx, r, overtime)
 		if !errors.Is(err, idempotency.ErrNotFound) {
 			return claim, err
 		}
@@ -72,7 +73,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {
 			return idempotency.Claim{}, err
 		}
-		statement = s.stmts.claimExpired
+		statement, args = s.stmts.claimExpired, append(record, micros(overtime()))
 	}
 }
 
@@ -98,11 +99,11 @@ func firstAttempt(outcome idempotency.Outcome) idempotency.Claim {
 
 // readDuplicate restarts tx and interprets the key's committed record. READ COMMITTED shows the
 // latest record, and cannot abort SERIALIZABLE operations.
-func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (idempotency.Claim, error) {
 	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
 		return idempotency.Claim{}, err
 	}
-	got, now, err := s.read(ctx, tx, r.Key)
+	got, now, err := s.read(ctx, tx, r.Key, overtime())
 	if err != nil {
 		return idempotency.Claim{}, err
 	}

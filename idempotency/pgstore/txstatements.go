@@ -29,12 +29,12 @@ const (
 	undoToSavepoint  = "ROLLBACK TO " + setSavepoint
 )
 
-// replaceExpired is the action of txclaim.sql for a key whose record has expired. It is not the
-// first choice, because it locks the row even if it changes nothing.
+// replaceExpired is the action of txclaim.sql for a key whose record expired at least $7
+// microseconds ago. It is not the first choice, because it locks the row even if it changes nothing.
 const replaceExpired = `UPDATE SET (` + columns + `) =
 	(excluded.fingerprint, excluded.state, excluded.owner, excluded.lease_until, 1, excluded.started_at, NULL,
 	excluded.holder, '', excluded.response, excluded.expires_at)
-WHERE r.expires_at <= clock_timestamp()`
+WHERE r.expires_at <= clock_timestamp() - $7::bigint * interval '1 microsecond'`
 
 // isolationClauses holds the SQL for each supported isolation level.
 var isolationClauses = map[sql.IsolationLevel]string{

@@ -50,12 +50,13 @@ func (s *txStore) transact(ctx context.Context, timeouts string, f func(driverTx
 var errExpired = fmt.Errorf("%w: it has expired", idempotency.ErrNotFound)
 
 // read returns the row for k and the server's time, or [idempotency.ErrNotFound] or errExpired.
-func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key) (r row, now time.Time, err error) {
+// It extends the retention by overtime.
+func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, overtime time.Duration) (r row, now time.Time, err error) {
 	err = tx.queryRow(ctx, append(r.scanTargets(), &now), s.stmts.read, k.String())
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		err = idempotency.ErrNotFound
-	case err == nil && !r.expiresAt.After(now):
+	case err == nil && !r.expiresAt.Add(overtime).After(now):
 		err = errExpired
 	}
 	return r, now, err
@@ -64,7 +65,7 @@ func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key) (r r
 func (s *txStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	var r row
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		r, _, err = s.read(ctx, tx, k)
+		r, _, err = s.read(ctx, tx, k, 0)
 		return err
 	})
 	if err != nil {

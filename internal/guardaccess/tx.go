@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 )
 
 // A TxStore begins the transactions of a transactional Guard. Its type arguments are the types
@@ -12,8 +13,9 @@ import (
 // to, not the transaction.
 type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Claim begins a transaction and claims a key in it. The Tx is nil, and the transaction
-	// has ended, unless the error is nil and the outcome is Created.
-	Claim(ctx context.Context, r ClaimRequest) (Tx, Claim, error)
+	// has ended, unless the error is nil and the outcome is Created. A record that expired less
+	// than overtime() ago still counts, unless it has been deleted.
+	Claim(ctx context.Context, r ClaimRequest, overtime func() time.Duration) (Tx, Claim, error)
 
 	// Begin begins a transaction that has no record.
 	Begin(ctx context.Context) (Tx, error)

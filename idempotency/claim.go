@@ -1,0 +1,87 @@
+package idempotency
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// A leaseCall is one call of a Guard that has a Store.
+type leaseCall struct {
+	guard   *Guard
+	request Request
+
+	ex      *Execution    // of the latest claim; nil before the first
+	claimed clock.Instant // just before the latest claim was sent
+}
+
+// do implements [Guard.Do].
+func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
+	if err := ctx.Err(); err != nil {
+		return Result{}, Info{}, contextError(ctx)
+	}
+	g, r := c.guard, c.request
+	g.calls.begin()
+	defer g.calls.end()
+	claim, err := g.claimAndTrace(ctx, r, c)
+	ex := c.ex
+	if err != nil {
+		if r.RunDegraded && errors.Is(err, ErrStoreUnavailable) {
+			ex.Degraded = true
+			return g.run(ctx, ex, c.claimed, fn)
+		}
+		c.release(ctx)
+		return Result{}, Info{StoreErr: err}, err
+	}
+	if claim.Outcome != Created && claim.Outcome != Takeover {
+		return g.answerDuplicate(r.Key, claim)
+	}
+	ex.Attempt, ex.startedAt = claim.Record.Attempt, claim.Record.StartedAt
+	if claim.Outcome == Created {
+		return g.run(ctx, ex, c.claimed, fn)
+	}
+	ex.Takeover = true
+	return g.takeOver(ctx, ex, c.claimed, claim.Record, fn)
+}
+
+func (c *leaseCall) claim(ctx context.Context) (Claim, error) {
+	c.ex = c.guard.newExecution(c.request)
+	c.claimed = c.guard.config.Clock.Now()
+	claim, err := c.guard.claimRecord(ctx, c.request, c.ex.owner)
+	if c.guard.keyless && claim.Outcome == Takeover {
+		// The window has ended, although the store may keep the record a moment longer.
+		claim.Outcome = Created
+		c.ex.reconciled = true
+	}
+	return claim, err
+}
+
+func (c *leaseCall) release(ctx context.Context) {
+	if c.ex != nil {
+		c.guard.abandonUncertainClaim(ctx, c.ex)
+	}
+}
+
+// claimRecord calls Store.Claim. It does not call the Claimed hook.
+func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim, error) {
+	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
+		return g.store.Claim(ctx, g.claimRequest(r, owner))
+	})
+}
+
+// abandonUncertainClaim abandons a claim that received no reply. The store may
+// have applied the claim, which would block the key until the lease expires
+// even though nothing is running. If ctx is done, abandonUncertainClaim waits
+// only briefly for the store and retries in the background.
+func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
+	detached := context.WithoutCancel(ctx)
+	while, once := ctx, retryPolicy{1, g.config.StoreTimeout / 4}
+	if ctx.Err() != nil {
+		while, once = detached, retryPolicy{1, g.gracePeriod()}
+	}
+	err := g.abandon(while, ex, once)
+	if err != nil && !isDefinite(err) && ctx.Err() != nil {
+		g.runAfter(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
+	}
+}

@@ -1,0 +1,91 @@
+package idempotency
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fingerprint"
+)
+
+// recentSighting is how long a sighting spares a new duplicate its own claim.
+const recentSighting = time.Second
+
+// A roomID identifies the calls to which a store gives the same answer.
+type roomID struct {
+	key         Key
+	fingerprint fingerprint.Print
+}
+
+// A waitRoom holds this process's duplicates of one running execution. One of them at a time polls
+// the store for all.
+type waitRoom struct {
+	id      roomID
+	members int // guarded by waitRooms.mu
+
+	turn   chan struct{} // full while a member polls
+	polled clock.Instant // when the latest claim ended; guarded by turn
+
+	seen    atomic.Pointer[sighting]
+	settled chan struct{} // closed once seen holds the answer for every member
+}
+
+func (r *waitRoom) latest() sighting { return *r.seen.Load() }
+
+// waitRooms holds the rooms that have members and are not settled.
+type waitRooms struct {
+	mu   sync.Mutex // guards open
+	open map[roomID]*waitRoom
+}
+
+// joinRecent joins the room for id if it has recently seen the execution run. Otherwise it returns
+// nil.
+func (w *waitRooms) joinRecent(id roomID, now clock.Instant) *waitRoom {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	room := w.open[id]
+	if room == nil || now.Upper(room.latest().sent) > recentSighting {
+		return nil
+	}
+	room.members++
+	return room
+}
+
+// join joins the room for id. If there is none, it opens one that starts from s.
+func (w *waitRooms) join(id roomID, s sighting) *waitRoom {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.open == nil {
+		w.open = map[roomID]*waitRoom{}
+	}
+	room := w.open[id]
+	if room == nil {
+		room = &waitRoom{id: id, turn: make(chan struct{}, 1), polled: s.sent, settled: make(chan struct{})}
+		room.seen.Store(&s)
+		w.open[id] = room
+	}
+	room.members++
+	return room
+}
+
+func (w *waitRooms) leave(room *waitRoom) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	room.members--
+	if room.members == 0 && w.open[room.id] == room {
+		delete(w.open, room.id)
+	}
+}
+
+// publish makes s the latest sighting of room, and settles the room unless an execution is running.
+// The caller must hold room.turn.
+func (w *waitRooms) publish(room *waitRoom, s sighting) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	room.seen.Store(&s)
+	if s.claim.Outcome != InProgress {
+		delete(w.open, room.id)
+		close(room.settled)
+	}
+}
