@@ -36,7 +36,7 @@ func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next htt
 		s.serveLocked(w, r, r, next)
 		return
 	}
-	next.ServeHTTP(w, withDelegation(r, delegation{once: s, original: r}))
+	serveCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
 }
 
 // decline passes on a request that Idempotent does not guard. If SubmitOnce left
@@ -49,7 +49,7 @@ func (i *idempotent) decline(w http.ResponseWriter, r *http.Request, next http.H
 	case d.once != nil && d.once.hasKey(r):
 		d.once.serveLocked(w, withDelegation(r, delegation{}), d.original, next)
 	case len(r.Header[i.KeyHeader]) > 0:
-		next.ServeHTTP(w, withDelegation(r, delegation{declined: true}))
+		serveCopy(next, w, withDelegation(r, delegation{declined: true}))
 	default:
 		next.ServeHTTP(w, r)
 	}

@@ -2,16 +2,18 @@
 // from taking effect twice. Both middlewares have the type func(http.Handler)
 // http.Handler and work with net/http and compatible routers:
 //
-//   - [SubmitOnce] rejects concurrent duplicates, such as a double-clicked form
-//     submission, with status 429. It is for clients that send no idempotency
-//     key.
 //   - [Idempotent] executes a request with an Idempotency-Key header once and
-//     replays the stored response to retries.
+//     replays the stored response to retries. With
+//     [IdempotentConfig.KeylessWindow] and [IdempotentConfig.Wait], it does the
+//     same for double clicks, which have no key.
+//   - [SubmitOnce] rejects duplicates with status 429. It is for services that
+//     have only a lock.
 //
 // If both wrap one handler, in either order, Idempotent guards POST and PATCH
 // requests that have a key and SubmitOnce guards the rest. Both need the caller's
 // identity, so authentication and authorization must run first. Compression
-// middleware, if used, must also run first.
+// middleware, if used, must also run first. For Echo and Gin, use the adapters in
+// this project's examples/routers.
 //
 // For a handler that writes only to one PostgreSQL database, give Idempotent a
 // guard from [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard].
@@ -33,5 +35,6 @@
 // docs/http.md, or in the page at the configured DocsURL. The "detail" member
 // states whether to retry, and the Retry-After header states when. With
 // [Accepted], 202 responses have the same members but use the media type
-// application/json.
+// application/json. A browser's navigation (Sec-Fetch-Mode: navigate) gets the
+// title and detail as plain text instead.
 package httpguard

@@ -115,6 +115,7 @@ type fingerprintStateKey struct{}
 func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []fingerprint.Print, opaque bool, err error) {
 	state := fingerprintState{body: body}
 	r = r.WithContext(context.WithValue(r.Context(), fingerprintStateKey{}, &state))
+	defer removeUploads(r, r.MultipartForm)
 	for n, scheme := range i.Schemes {
 		for _, variant := range []fingerprintVariant{currentVariant, legacyVariant, truncatedVariant} {
 			if variant == legacyVariant && !state.repacked || variant == truncatedVariant && !state.truncatable {
@@ -125,7 +126,8 @@ func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []finger
 			if err != nil {
 				return nil, false, err
 			}
-			if prints = append(prints, p); i.Upgrading && n == 0 && variant == legacyVariant {
+			prints = append(prints, p)
+			if i.Upgrading && n == 0 && variant == legacyVariant {
 				prints[0], prints[1] = prints[1], prints[0]
 			}
 		}

@@ -1,7 +1,6 @@
 package httpguard
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -9,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -23,7 +23,7 @@ const (
 // header once and replays the stored response to retries. It follows
 // draft-ietf-httpapi-idempotency-key-header-09, which is not yet an RFC, and
 // reports errors to clients as RFC 9457 problem details. Requests without a key
-// pass through unchanged unless cfg.Required is set.
+// pass through unchanged unless cfg.Required or cfg.KeylessWindow is set.
 //
 // The handler's response, up to cfg.MaxResponse bytes, is buffered until it has
 // been stored, so that a response seen by a client can be replayed. Flushing
@@ -47,6 +47,18 @@ const (
 // Idempotent returns an error if guard is nil or cfg is invalid. The error
 // names the invalid field and the accepted values.
 //
+// # Routers and gRPC
+//
+// If the handler writes nothing, neither does the middleware, and later writes
+// reach the client. Such silence is stored as status 200, except behind Echo and
+// Gin. They write errors after the middleware has returned, so silence is
+// [Ambiguous] there. The adapters in this project's examples/routers write
+// errors inside the guard instead.
+//
+// A gRPC or gRPC-Web response cannot be replayed, so retries are answered as if
+// it had exceeded MaxResponse. Call [idempotency.Guard.Do] in an interceptor
+// instead.
+//
 // # Transactional guards
 //
 // With a guard from
@@ -63,7 +75,8 @@ const (
 //
 // The client receives a 500 that names the mistake if the handler writes no
 // response, exceeds MaxResponse, calls Commit or Rollback, or reports a success
-// that cannot be committed.
+// that cannot be committed. Requests in gRPC, gRPC-Web or Connect's streaming
+// protocol get a 500 without running, because their failures have status 200.
 func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handler) http.Handler, error) {
 	ownLimit := cfg.MaxResponse
 	cfg, err := cfg.withDefaults()
@@ -75,8 +88,11 @@ func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handl
 	}
 	guardConfig := guardInternals.Config(guard)
 	i := &idempotent{
-		IdempotentConfig: cfg, guard: guard, listed: headerSet(cfg.StoreHeaders...),
+		IdempotentConfig: cfg, guard: guardInternals.WithWait(guard, cfg.Wait), listed: headerSet(cfg.StoreHeaders...),
 		transactional: guardInternals.IsTransactional(guard), reconciles: guardConfig.Reconciler != nil,
+	}
+	if cfg.KeylessWindow > 0 {
+		i.windowGuard = guardInternals.WithWindow(i.guard, cfg.KeylessWindow)
 	}
 	if i.transactional {
 		if cfg.RunDegraded {
@@ -93,21 +109,36 @@ func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handl
 var guardInternals = guardaccess.Internals.(interface {
 	Config(*idempotency.Guard) idempotency.Config
 	IsTransactional(*idempotency.Guard) bool
+	WithWait(*idempotency.Guard, time.Duration) *idempotency.Guard
+	WithWindow(*idempotency.Guard, time.Duration) *idempotency.Guard
 	DoUnrecorded(ctx context.Context, g *idempotency.Guard, operation, principal string, fn idempotency.Func) (idempotency.Info, error)
 })
 
 type idempotent struct {
 	IdempotentConfig
-	guard  *idempotency.Guard
-	listed map[string]bool // set of StoreHeaders
+	guard       *idempotency.Guard
+	windowGuard *idempotency.Guard // for requests without a key; nil without KeylessWindow
+	listed      map[string]bool    // set of StoreHeaders
 
 	transactional bool // guard runs handlers in transactions
 	reconciles    bool // guard has a Reconciler
 }
 
+// A guardCall is a request as it is passed to a guard.
+type guardCall struct {
+	idempotency.Request
+	guard   *idempotency.Guard
+	keyless bool // the client sent no key
+	opaque  bool // different fingerprints do not prove that the requests differ
+}
+
 func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if !slices.Contains(i.Methods, r.Method) {
 		i.decline(w, r, next)
+		return
+	}
+	if i.transactional && failsWithStatusOK(r.Header) {
+		rpcProblem().write(w, r, i.DocsURL)
 		return
 	}
 	lines := r.Header[i.KeyHeader]
@@ -120,46 +151,33 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		err = fmt.Errorf("the key must match the pattern %s", i.KeyPattern)
 	}
 	if err != nil {
-		i.keyInvalidProblem(err).write(w, i.DocsURL)
+		i.keyInvalidProblem(err).write(w, r, i.DocsURL)
 		return
 	}
 	principal := i.Principal(r)
 	if principal == "" {
-		principalMissingProblem().write(w, i.DocsURL)
+		principalMissingProblem().write(w, r, i.DocsURL)
 		return
 	}
 	body, r, err := bufferBody(w, r, i.MaxBody)
 	if err != nil {
-		bodyProblem(r, err).write(w, i.DocsURL)
+		bodyProblem(r, err).write(w, r, i.DocsURL)
 		return
 	}
-	request := idempotency.Request{
-		Key:         idempotency.Key{Operation: shortenKeyPart(i.Operation(r)), Principal: shortenKeyPart(principal), Value: value},
-		RunDegraded: i.RunDegraded,
-	}
+	defer removeUploads(r, r.MultipartForm)
+	key := i.scopeKey(r, principal, value)
 	prints, opaque, err := i.fingerprints(r, body)
 	if err != nil {
-		notCanonicalProblem(err).write(w, i.DocsURL)
+		notCanonicalProblem(err).write(w, r, i.DocsURL)
 		return
 	}
-	request.Fingerprint, request.Alternates = prints[0], prints[1:]
-	if i.transactional {
-		i.runInTx(w, r, request, opaque, next)
-		return
-	}
-	i.runOrReplay(w, r, request, opaque, next)
+	request := idempotency.Request{Key: key, Fingerprint: prints[0], Alternates: prints[1:]}
+	i.runOrReplay(w, r, guardCall{Request: request, guard: i.guard, opaque: opaque}, next)
 }
 
-// serveKeyless handles a request that has a guarded method but no key.
-func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	switch {
-	case i.Required:
-		i.keyMissingProblem().write(w, i.DocsURL)
-	case i.transactional:
-		i.decline(w, r, i.keylessTx(next))
-	default:
-		i.decline(w, r, next)
-	}
+// scopeKey returns the key that value stands for in a request from principal.
+func (i *idempotent) scopeKey(r *http.Request, principal, value string) idempotency.Key {
+	return idempotency.Key{Operation: shortenKeyPart(i.Operation(r)), Principal: shortenKeyPart(principal), Value: value}
 }
 
 // shortenKeyPart fits text into the 255-byte limit of an idempotency.Key field
@@ -176,116 +194,20 @@ func shortenKeyPart(text string) string {
 }
 
 // runOrReplay runs next, replays its stored response, or writes a problem if
-// neither is possible. If opaque is set, different fingerprints do not prove that
-// the requests differ.
-func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
-	rec := newRecorder(w, i.MaxResponse)
-	result, info, err := i.guard.Do(r.Context(), request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		if ex.Degraded {
-			rec.Header().Set(degradedHeader, "true")
-		}
-		return i.classifyResponse(ctx, runHandler(ctx, ex, rec, r, next), rec)
-	})
-	switch {
-	case info.Ran && err == nil && info.StoreErr != nil && i.StrictPersist && !rec.sent:
-		notStoredProblem().write(w, i.DocsURL)
-	case info.Ran:
-		rec.finish()
-	default:
-		i.answerWithoutRunning(w, r, request.Key, opaque, result, err)
+// neither is possible.
+func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
+	if i.transactional {
+		i.runInTx(w, r, c, next)
+		return
 	}
+	i.runWithStore(w, r, c, next)
 }
 
 // answerWithoutRunning replays result, or explains why the guard did not run the handler.
-func (i *idempotent) answerWithoutRunning(w http.ResponseWriter, r *http.Request, k idempotency.Key, opaque bool, result idempotency.Result, err error) {
-	switch {
-	case err == nil:
-		i.replay(w, r, result)
-	case opaque && errors.Is(err, idempotency.ErrMismatch):
-		i.notComparableProblem().write(w, i.DocsURL)
-	default:
-		i.problemForError(r, k, result, err).write(w, i.DocsURL)
-	}
-}
-
-// classifyResponse converts a finished handler's response into the result or error
-// that the guard expects.
-func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *recorder) (idempotency.Result, error) {
-	effect := run.effect
-	if rec.status == 0 && ctx.Err() != nil {
-		// The handler was canceled before responding. The implicit 200 of
-		// net/http would wrongly report success.
-		i.outcomeUnknownProblem("", 0).write(rec, i.DocsURL)
-		if effect == Final || effect == 0 {
-			effect = Ambiguous
-		}
-	}
-	rec.WriteHeader(http.StatusOK)
-	if effect == 0 {
-		effect = i.Decide(rec.status)
-	}
-	switch effect {
-	case Final:
-		return i.encodeResponse(rec), nil
-	case NoEffect:
-		return idempotency.Result{}, idempotency.NoEffect(statusError(rec.status))
-	}
-	if cause := context.Cause(ctx); cause != nil {
-		return idempotency.Result{}, fmt.Errorf("%v: %w", statusError(rec.status), cause)
-	}
-	return idempotency.Result{}, statusError(rec.status)
-}
-
-// A statusError is the status of a response that is not stored.
-type statusError int
-
-func (e statusError) Error() string { return fmt.Sprintf("httpguard: response status %d", int(e)) }
-
-// encodeResponse returns the recorded response in its stored form. If the
-// response is too large, the result is a tombstone, which keeps only the status
-// and the Location header.
-func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
-	response, complete := rec.response(i.listed)
-	if i.Redact != nil {
-		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
-		i.Redact(&response)
-	}
-	result := response.Result()
-	if complete && int64(len(result.Response)) <= i.MaxResponse {
-		return result
-	}
-	tombstone := Response{Status: response.Status, Header: http.Header{}}
-	if location := response.Header.Get("Location"); location != "" {
-		tombstone.Header.Set("Location", location)
-	}
-	result = tombstone.Result()
-	result.Tombstone = true
-	return result
-}
-
-// replay writes the stored response to w.
-func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, result idempotency.Result) {
-	response, err := decodeResponse(result)
+func (i *idempotent) answerWithoutRunning(w http.ResponseWriter, r *http.Request, c guardCall, result idempotency.Result, err error) {
 	if err != nil {
-		replayUnavailableProblem("").write(w, i.DocsURL)
+		i.problemForError(r, c, result, err).write(w, r, i.DocsURL)
 		return
 	}
-	if i.Current != nil {
-		if response, err = i.Current(r, response); err != nil {
-			storeUnavailableProblem().write(w, i.DocsURL)
-			return
-		}
-	}
-	// Filter the headers again: responses stored by a Reconciler or by the
-	// handler's own transaction have not been filtered.
-	length, flushed := response.Header["Content-Length"], response.Header["Transfer-Encoding"] != nil
-	response.Header = storedHeader(nil, response.Header, i.listed)
-	if length != nil {
-		response.Header["Content-Length"] = length
-	}
-	w.Header().Set(replayedHeader, "true")
-	response.Send(w) // ignore the error: the client may have disconnected
-	if flushed {     // omit Content-Length, as the original response did
-		http.NewResponseController(w).Flush()
-	}
+	i.replay(w, r, c, result)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -37,8 +38,39 @@ type IdempotentConfig struct {
 	KeyHeader string
 
 	// Required rejects requests that have no key with status 400. If false,
-	// they reach the handler without a check for duplicates.
+	// they reach the handler without a check for duplicates, unless
+	// KeylessWindow is set.
 	Required bool
+
+	// Wait is how long a duplicate of a running request waits for that request's
+	// response. The duplicate runs only if the first is known to have had no
+	// effect. If Wait elapses or is zero, it gets an in-progress problem. Choose
+	// a Wait above the handler's duration and below the server's WriteTimeout.
+	//
+	// A waiting duplicate holds no database connection, and stops waiting when
+	// its client disconnects. The duplicates of a request in one process share
+	// one poll of the store, 20 times a second.
+	Wait time.Duration
+
+	// KeylessWindow guards requests without a key, such as double clicks. They
+	// are duplicates if their principal, operation, path and fingerprint match,
+	// while the first runs and for this long after it succeeds. Also set Wait, so
+	// that the second click gets the response. Requests without a principal pass
+	// through. If zero, all requests without a key do. Otherwise it must be at
+	// least 2 seconds, and Required must be false.
+	//
+	// Do not set it on routes where identical requests are intended, such as "add
+	// one more" or a toggle, or on routes that set a cookie, which replays omit.
+	//
+	// A rejection (a 4xx other than 408 and 499) is not stored, unless the handler
+	// passes [Final] to [Run.Means]. After a rejection or a rollback, an identical
+	// request runs at once. After an [Ambiguous] outcome or a crash, a guard with a
+	// store rejects identical requests for one window, and calls no Reconciler.
+	//
+	// With a store, the window also replaces [idempotency.Config.Lease], so it
+	// must exceed the longest stall of the process or the store. Instances
+	// recognize each other's requests only if their first Schemes are equal.
+	KeylessWindow time.Duration
 
 	// StrictSyntax accepts only quoted keys, as the IETF draft requires. If
 	// false, the quoted and unquoted forms of a key are equivalent.
@@ -91,8 +123,8 @@ type IdempotentConfig struct {
 
 	// StatusURL returns a URL where the client can check the status of the
 	// operation. It is sent as the Location header when a retry finds the
-	// operation in progress or its outcome unknown. If nil, the header is
-	// omitted.
+	// operation in progress or its outcome unknown. If nil, or if the request
+	// has no key, the header is omitted.
 	StatusURL func(r *http.Request, k idempotency.Key) string
 
 	// Current returns the response to replay in place of the stored one. Use it
@@ -106,6 +138,9 @@ type IdempotentConfig struct {
 	// "Idempotency-Degraded: true". Use it only if a unique constraint in the
 	// database prevents duplicate effects. If false, such requests are rejected
 	// with status 503. It is invalid with a transactional guard.
+	//
+	// Each request without a key has its own Key.Value, so a constraint on that
+	// value does not stop a double click during an outage.
 	RunDegraded bool
 
 	// StrictPersist replaces the handler's response with status 503 if storing
@@ -167,6 +202,10 @@ const (
 	// Accepted follows an older convention: 202, with the StatusURL as
 	// Location, if the operation is in progress or its outcome is unknown, and
 	// 409 if the key was used for a different request.
+	//
+	// Use it only for clients that are written to poll that URL. Others, such as
+	// stripe-go, retryablehttp, curl and webhook senders, take 202 for success,
+	// even if the operation then fails. [IdempotentConfig.Wait] makes 202 rare.
 	Accepted
 
 	// Draft07 is an alias for [Draft], named after revision 07 of the IETF
@@ -214,6 +253,9 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 	return c, c.validate()
 }
 
+// minKeylessWindow leaves time to renew the lease, which lasts one window.
+const minKeylessWindow = 2 * time.Second
+
 // validate returns an error if c is invalid. Defaults must already be applied.
 func (c IdempotentConfig) validate() error {
 	switch {
@@ -223,6 +265,12 @@ func (c IdempotentConfig) validate() error {
 		return fmt.Errorf("httpguard: IdempotentConfig.Statuses is %d: want Draft or Accepted", c.Statuses)
 	case c.RunDegraded && c.StrictPersist:
 		return errors.New("httpguard: IdempotentConfig.RunDegraded and StrictPersist cannot both be set: responses cannot be stored while the store is unavailable")
+	case c.Wait < 0:
+		return fmt.Errorf("httpguard: IdempotentConfig.Wait is %v: want a positive duration, or 0 not to wait", c.Wait)
+	case c.KeylessWindow != 0 && c.KeylessWindow < minKeylessWindow:
+		return fmt.Errorf("httpguard: IdempotentConfig.KeylessWindow is %v: want at least %v, or 0 to pass requests without a key through", c.KeylessWindow, minKeylessWindow)
+	case c.KeylessWindow != 0 && c.Required:
+		return errors.New("httpguard: IdempotentConfig.KeylessWindow and Required cannot both be set: Required rejects every request without a key")
 	case c.MaxBody < 0:
 		return fmt.Errorf("httpguard: IdempotentConfig.MaxBody is %d: want a positive size in bytes, or 0 for the default", c.MaxBody)
 	case c.MaxResponse < 0:

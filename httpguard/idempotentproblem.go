@@ -11,14 +11,16 @@ import (
 
 // problemForError returns the problem for a request that was neither executed nor
 // replayed.
-func (i *idempotent) problemForError(r *http.Request, k idempotency.Key, result idempotency.Result, err error) problem {
+func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempotency.Result, err error) problem {
 	var running *idempotency.InProgressError
 	var undecided *idempotency.UnknownError
 	switch {
 	case errors.As(err, &running):
-		return i.inProgressProblem(i.StatusURL(r, k), running.RetryAfter)
+		return i.inProgressProblem(c, i.statusURL(r, c), running.RetryAfter)
 	case errors.As(err, &undecided):
-		return i.outcomeUnknownProblem(i.StatusURL(r, k), undecided.RetryAfter)
+		return i.outcomeUnknownProblem(c, i.statusURL(r, c), undecided.RetryAfter)
+	case c.opaque && errors.Is(err, idempotency.ErrMismatch):
+		return i.notComparableProblem()
 	case errors.Is(err, idempotency.ErrMismatch):
 		return i.mismatchProblem()
 	case errors.Is(err, idempotency.ErrNotReplayable):
@@ -27,7 +29,15 @@ func (i *idempotent) problemForError(r *http.Request, k idempotency.Key, result 
 	case errors.Is(err, idempotency.ErrInvalid):
 		return misconfiguredProblem()
 	}
-	return storeUnavailableProblem() // also reached if the client disconnected
+	return c.storeUnavailableProblem() // also reached if the client disconnected
+}
+
+// statusURL returns the StatusURL of c, or "" if the client has no key to ask about.
+func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
+	if c.keyless {
+		return ""
+	}
+	return i.StatusURL(r, c.Key)
 }
 
 // selectStatus returns the status code for the configured Statuses preset.
@@ -38,22 +48,34 @@ func (i *idempotent) selectStatus(draft, accepted int) int {
 	return draft
 }
 
-func (i *idempotent) inProgressProblem(location string, after time.Duration) problem {
-	return problem{
+func (i *idempotent) inProgressProblem(c guardCall, location string, after time.Duration) problem {
+	p := problem{
 		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "in-progress", title: "The request is in progress",
 		detail:     "The original request is still being processed. Retry later with the same key to get its result.",
 		retryAfter: max(after, time.Second), location: location,
 	}
+	if c.keyless {
+		p.detail = "An identical request is still being processed, so this one was not. " + checkFirst
+		p.retryAfter = time.Second // a later retry could miss the window
+	}
+	return p
 }
 
-func (i *idempotent) outcomeUnknownProblem(location string, after time.Duration) problem {
+// checkFirst is the advice for a client without a key, whose retry could execute as a new request.
+const checkFirst = "Check the result of the first request before you submit it again."
+
+func (i *idempotent) outcomeUnknownProblem(c guardCall, location string, after time.Duration) problem {
 	p := problem{
 		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "outcome-unknown", title: "The outcome is not known yet",
 		detail: "An earlier attempt may or may not have succeeded. Retry later with the same key. " +
 			"Do not use a new key, because the operation could be executed twice.",
 		retryAfter: max(after, time.Second), location: location,
 	}
-	if !i.reconciles {
+	switch {
+	case c.keyless:
+		p.detail = "This request or an identical one was interrupted, and may have been processed. Check its result before you submit it again."
+		p.retryAfter = 0
+	case !i.reconciles:
 		p.detail += " An operator of the service may have to resolve the request before a retry can succeed."
 	}
 	return p
@@ -105,31 +127,34 @@ func notCanonicalProblem(err error) problem {
 	return p
 }
 
-func storeUnavailableProblem() problem {
-	return problem{
+func (c guardCall) storeUnavailableProblem() problem {
+	p := problem{
 		status: http.StatusServiceUnavailable, name: "store-unavailable", title: "The idempotency store is unavailable",
 		detail: "This attempt was not processed. Retry later with the same key.", retryAfter: time.Second,
 	}
+	if c.keyless {
+		p.detail = "The request was not processed. Retry later."
+	}
+	return p
 }
 
-func notStoredProblem() problem {
-	p := storeUnavailableProblem()
+// notStoredProblem invites no retry without a key, because it might not be recognized as one.
+func (c guardCall) notStoredProblem() problem {
+	p := c.storeUnavailableProblem()
 	p.detail = "The request may have been processed, but its result could not be stored. Retry later with the same key."
+	if c.keyless {
+		p.detail = "The request may have been processed. It had no idempotency key, so sending it again could execute the operation twice."
+		p.retryAfter = 0
+	}
 	return p
 }
 
-func keylessUnavailableProblem() problem {
-	p := storeUnavailableProblem()
-	p.detail = "The request was not processed. Retry later."
-	return p
-}
-
-// keylessNotCommittedProblem invites no retry, because nothing would recognize it as one.
-func keylessNotCommittedProblem() problem {
-	p := storeUnavailableProblem()
-	p.detail = "The request may have been processed. It had no idempotency key, so sending it again could execute the operation twice."
-	p.retryAfter = 0
-	return p
+// notCurrentProblem returns the problem for a replay whose Current function failed.
+func (c guardCall) notCurrentProblem() problem {
+	if c.keyless {
+		return c.notStoredProblem()
+	}
+	return c.storeUnavailableProblem()
 }
 
 func rolledBackProblem(what mistake) problem {
@@ -157,4 +182,11 @@ func misconfiguredProblem() problem {
 		status: http.StatusInternalServerError, name: "misconfigured", title: "The service is misconfigured",
 		detail: "The server cannot check this request for duplicates because of a configuration error. The request was not processed.",
 	}
+}
+
+func rpcProblem() problem {
+	p := misconfiguredProblem()
+	p.detail = "The transactional guard cannot protect gRPC, gRPC-Web or Connect streams, because their failures have status 200. " +
+		"The server should call Guard.Do in an interceptor instead. The request was not processed."
+	return p
 }

@@ -26,23 +26,12 @@ type problem struct {
 	closeConn  bool   // close the connection because the body is not fully read
 }
 
-// write sends p to w. docs is the base URL of the problem type.
-func (p problem) write(w http.ResponseWriter, docs string) {
+// write sends p to w in answer to r. docs is the base URL of the problem type.
+func (p problem) write(w http.ResponseWriter, r *http.Request, docs string) {
 	kind := docs + "#" + p.name
-	body, err := json.Marshal(struct {
-		Type   string `json:"type"`
-		Title  string `json:"title"`
-		Status int    `json:"status"`
-		Detail string `json:"detail"`
-	}{kind, p.title, p.status, p.detail})
-	if err != nil {
-		panic(err) // unreachable: strings and integers always marshal
-	}
+	contentType, body := p.encode(r, kind)
 	h := w.Header()
-	h.Set("Content-Type", "application/problem+json")
-	if p.status < 400 {
-		h.Set("Content-Type", "application/json") // 202 is not an error
-	}
+	h.Set("Content-Type", contentType)
 	h.Set("Cache-Control", "no-store")
 	h.Add("Link", "<"+kind+`>; rel="describedby"`)
 	if p.location != "" {
@@ -56,6 +45,27 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 	}
 	w.WriteHeader(p.status)
 	w.Write(body)
+}
+
+// encode returns p as text if a browser will show it as a page, and otherwise as JSON. Accept cannot
+// tell the two apart, because some client libraries ask for HTML by default.
+func (p problem) encode(r *http.Request, kind string) (contentType string, body []byte) {
+	if r.Header.Get("Sec-Fetch-Mode") == "navigate" {
+		return "text/plain; charset=utf-8", fmt.Appendf(nil, "%s\n\n%s\n", p.title, p.detail)
+	}
+	body, err := json.Marshal(struct {
+		Type   string `json:"type"`
+		Title  string `json:"title"`
+		Status int    `json:"status"`
+		Detail string `json:"detail"`
+	}{kind, p.title, p.status, p.detail})
+	if err != nil {
+		panic(err) // unreachable: strings and integers always marshal
+	}
+	if p.status < http.StatusBadRequest { // 202 is not an error
+		return "application/json", body
+	}
+	return "application/problem+json", body
 }
 
 // ceilSeconds rounds d up to whole seconds, at least one, so that clients do not

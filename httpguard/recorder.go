@@ -38,6 +38,10 @@ type recorder struct {
 	flushed  int  // body length at the first Flush, or -1
 	sent     bool // sending to the client has started
 
+	answered bool // the handler has written a status or a body
+	closed   bool // the response is a problem, to which a router must not append
+	bypassed bool // the handler has ended without a response, so calls go to w
+
 	neverStream bool // fail writes beyond limit, because the response must wait for a commit
 	overflowed  bool // such a write has failed
 }
@@ -56,13 +60,20 @@ func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
 var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 
 // Header implements http.ResponseWriter.
-func (r *recorder) Header() http.Header { return r.header }
+func (r *recorder) Header() http.Header {
+	if r.bypassed {
+		return r.w.Header()
+	}
+	return r.header
+}
 
 // WriteHeader implements http.ResponseWriter. Only the first final status is
 // recorded. Informational responses, such as 103 Early Hints, are sent
 // immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
 	switch {
+	case r.bypassed:
+		r.w.WriteHeader(status)
 	case r.status != 0:
 	case status >= 100 && status < 200 && status != http.StatusSwitchingProtocols:
 		applyHeaderDiff(r.w.Header(), r.before, r.header)
@@ -71,16 +82,29 @@ func (r *recorder) WriteHeader(status int) {
 	case status < 200 || status > 999:
 		panic("httpguard: invalid status " + strconv.Itoa(status))
 	default:
-		r.status = status
-		r.snapshot = r.header.Clone()
-		if n, err := strconv.ParseInt(r.header.Get("Content-Length"), 10, 64); err == nil && n >= 0 {
-			r.declared = n
-		}
+		r.answered = true
+		r.setStatus(status)
+	}
+}
+
+// setStatus records status and the headers that go with it.
+func (r *recorder) setStatus(status int) {
+	r.status = status
+	r.snapshot = r.header.Clone()
+	if n, err := strconv.ParseInt(r.header.Get("Content-Length"), 10, 64); err == nil && n >= 0 {
+		r.declared = n
 	}
 }
 
 // Write implements http.ResponseWriter.
 func (r *recorder) Write(p []byte) (int, error) {
+	switch {
+	case r.bypassed:
+		return r.w.Write(p)
+	case r.closed:
+		return len(p), nil
+	}
+	r.answered = true
 	r.setDefaultStatus()
 	if !bodyAllowed(r.status) {
 		return 0, http.ErrBodyNotAllowed
@@ -110,7 +134,7 @@ func (r *recorder) Write(p []byte) (int, error) {
 // setDefaultStatus sets the status to 200 if the handler has not set one.
 func (r *recorder) setDefaultStatus() {
 	if r.status == 0 {
-		r.WriteHeader(http.StatusOK)
+		r.setStatus(http.StatusOK)
 		r.implied = true
 	}
 }
@@ -146,8 +170,28 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 	return err
 }
 
-// finish sends any unsent part of the response after the handler returns.
+// isSilent reports whether the handler has neither written nor flushed a response.
+func (r *recorder) isSilent() bool { return !r.answered && r.flushed < 0 }
+
+// abort discards the buffered response of a handler that panicked, and leaves the
+// answer to whoever recovers. Routers write that answer to the recorder.
+func (r *recorder) abort() {
+	r.bypassed = true
+	discarded := r.answered && !r.sent
+	if discarded && writesErrorsLate(r.w) {
+		// The router takes the response for sent. If it adds nothing, the client gets 200.
+		r.w.WriteHeader(http.StatusInternalServerError)
+	}
+}
+
+// finish sends any unsent part of the response after the handler returns. After
+// silence it sends no status, because a router may still write an error.
 func (r *recorder) finish() {
+	if r.isSilent() {
+		applyHeaderDiff(r.w.Header(), r.before, r.header)
+		r.bypassed = true
+		return
+	}
 	r.setDefaultStatus()
 	if !r.sent {
 		r.sendBuffered() // ignore the error: the client may have disconnected
@@ -193,7 +237,7 @@ func (r *recorder) sniffContentType() string {
 // without a computed Content-Length, like any flushed response.
 func (r *recorder) FlushError() error {
 	switch {
-	case r.sent:
+	case r.sent, r.bypassed:
 		return http.NewResponseController(r.w).Flush()
 	case r.flushed < 0:
 		r.flushed = r.body.Len()

@@ -64,8 +64,9 @@ type Run struct {
 // RunOf returns the [Run] associated with a handler's context, or nil if the
 // request is not guarded by [Idempotent], for example because it has no key.
 //
-// With a transactional guard, a request without a key has a Run too. Its
-// Key.Value is random, and its Key.Principal may be empty.
+// With [IdempotentConfig.KeylessWindow] or a transactional guard, a request
+// without a key has a Run too. Its Key.Value is random and new for each
+// execution. With a transactional guard, its Key.Principal may be empty.
 func RunOf(ctx context.Context) *Run {
 	run, _ := ctx.Value(runKey{}).(*Run)
 	return run
@@ -74,10 +75,34 @@ func RunOf(ctx context.Context) *Run {
 type runKey struct{}
 
 // runHandler calls next as the execution ex, and returns its Run.
-func runHandler(ctx context.Context, ex *idempotency.Execution, w http.ResponseWriter, r *http.Request, next http.Handler) *Run {
+func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r *http.Request, next http.Handler) *Run {
+	returned := false
+	defer func() {
+		if !returned {
+			rec.abort()
+		}
+	}()
 	run := &Run{Execution: ex}
-	next.ServeHTTP(w, r.WithContext(context.WithValue(ctx, runKey{}, run)))
+	serveCopy(next, rec, r.WithContext(context.WithValue(ctx, runKey{}, run)))
+	returned = true
 	return run
+}
+
+// decideEffect returns the effect of a handler that answered c with status.
+func (i *idempotent) decideEffect(c guardCall, run *Run, status int) Effect {
+	if run.effect != 0 {
+		return run.effect
+	}
+	effect := i.Decide(status)
+	if c.keyless && effect == Final && isRejection(status) {
+		return NoEffect // the user cannot choose a new key to try again
+	}
+	return effect
+}
+
+// isRejection reports whether status says that the request was refused.
+func isRejection(status int) bool {
+	return status >= http.StatusBadRequest && EffectOf(status) != Ambiguous
 }
 
 // Means sets the effect of the execution, regardless of the response status.
@@ -86,7 +111,8 @@ func runHandler(ctx context.Context, ex *idempotency.Execution, w http.ResponseW
 // anything. The last call takes precedence. If r is nil, Means does nothing.
 //
 // A panic is always [Ambiguous]. Final is also treated as Ambiguous if the
-// handler returns without writing a response after its context is canceled.
+// handler returns without writing a response, either after its context is
+// canceled or behind Echo or Gin.
 //
 // With a transactional guard, Final commits the handler's writes whatever the
 // status. The other effects roll them back, and need a status of 400 or above.

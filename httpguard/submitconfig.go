@@ -24,7 +24,8 @@ type SubmitConfig struct {
 
 	// Window holds the lock for the full TTL after it is acquired, regardless
 	// of the outcome, so that duplicates sent after the response are also
-	// rejected. If false, the lock is released when the handler returns.
+	// rejected. If false, the lock is released when the handler returns, and a
+	// quick handler runs for both clicks of a double click.
 	Window bool
 
 	// Renew keeps renewing the lock until the handler returns, even beyond the
@@ -47,8 +48,9 @@ type SubmitConfig struct {
 	Intent func(r *http.Request, body []byte) []byte
 
 	// Message is the problem detail of the 429 response to a duplicate. If
-	// empty, it is "An identical request was just submitted and is being
-	// processed. Do not resubmit it."
+	// empty, it is "An identical request was just submitted, so this one was
+	// not processed. Check the result of the first request before you submit
+	// it again."
 	Message string
 
 	// Keyed makes SubmitOnce guard all requests that have an idempotency key.
@@ -80,7 +82,7 @@ type SubmitConfig struct {
 const (
 	defaultTTL     = 5 * time.Second
 	defaultMaxBody = 1 << 20
-	defaultMessage = "An identical request was just submitted and is being processed. Do not resubmit it."
+	defaultMessage = "An identical request was just submitted, so this one was not processed. " + checkFirst
 )
 
 // withDefaults returns c with defaults applied, or an error if c is invalid.

@@ -65,9 +65,15 @@ func (d Decision) String() string {
 // from locker, the request proceeds unless cfg.RequireLock is set or this
 // instance is already handling an identical request.
 //
-// SubmitOnce stops double clicks and premature proxy retries. It does not stop
-// a retry after a lost response; use [Idempotent] or a unique constraint in the
-// database for that.
+// Only cfg.Window stops a second click that follows a quick response. SubmitOnce
+// cannot give that click the first response, and does not stop a retry after a
+// lost response. If the service has a store, prefer [Idempotent] with
+// [IdempotentConfig.KeylessWindow].
+//
+// Browsers cancel the first request of a double click, so a disconnect does not
+// cancel the handler's context until cfg.TTL after admission. A handler that
+// takes longer can still be canceled after its duplicate was rejected. Deadlines,
+// and cancellations that have a cause, apply at once.
 //
 // Middleware that reads the request body must run after SubmitOnce. A request
 // whose body was already consumed is rejected with status 500, with two
@@ -123,14 +129,15 @@ func (s *submitOnce) hasKey(r *http.Request) bool { return len(r.Header[s.KeyHea
 func (s *submitOnce) serveLocked(w http.ResponseWriter, r, original *http.Request, next http.Handler) {
 	user := s.Principal(original)
 	if user == "" {
-		principalMissingProblem().write(w, s.DocsURL)
+		principalMissingProblem().write(w, r, s.DocsURL)
 		return
 	}
 	body, r, err := bufferBody(w, r, s.MaxBody)
 	if err != nil {
-		bodyProblem(r, err).write(w, s.DocsURL)
+		bodyProblem(r, err).write(w, r, s.DocsURL)
 		return
 	}
+	defer removeUploads(r, r.MultipartForm)
 	adm, lease := s.admit(r.Context(), submitKey(user, original, s.Intent(r, body)))
 	if lease != nil { // defer the release first, because Decided may panic
 		defer s.holdLease(r.Context(), lease)()
@@ -141,11 +148,14 @@ func (s *submitOnce) serveLocked(w http.ResponseWriter, r, original *http.Reques
 	}
 	switch adm.Decision {
 	case Refused:
-		s.submittedTwiceProblem(time.Until(adm.until)).write(w, s.DocsURL)
+		s.submittedTwiceProblem(time.Until(adm.until)).write(w, r, s.DocsURL)
 	case Unavailable, Abandoned:
-		guardUnavailableProblem().write(w, s.DocsURL)
+		guardUnavailableProblem().write(w, r, s.DocsURL)
 	case Bypassed, Admitted:
-		next.ServeHTTP(w, r)
+		// A browser cancels the first request of a double click, and the lock rejects the second.
+		ctx, endGrace := outlastDisconnect(r.Context(), s.TTL)
+		defer endGrace()
+		serveCopy(next, w, r.WithContext(ctx))
 	}
 }
 
@@ -185,7 +195,7 @@ func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
 
 func (s *submitOnce) submittedTwiceProblem(remaining time.Duration) problem {
 	return problem{
-		status: http.StatusTooManyRequests, name: "submitted-twice", title: "The same request is already being processed",
+		status: http.StatusTooManyRequests, name: "submitted-twice", title: "The same request was just submitted",
 		detail: s.Message, retryAfter: max(time.Second, remaining-s.margin),
 	}
 }

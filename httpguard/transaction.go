@@ -10,11 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// runInTx is like runOrReplay for a transactional guard.
-func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
+// runInTx implements runOrReplay for a transactional guard.
+func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	rec := newTxRecorder(w, i.MaxResponse)
-	result, info, err := i.guard.Do(r.Context(), request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		ending := i.chooseEnding(runHandler(ctx, ex, rec, r, next), rec)
+	result, info, err := c.guard.Do(r.Context(), c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+		ending := i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		if ending != nil && ending != guardaccess.ErrReject {
 			return idempotency.Result{}, ending
 		}
@@ -25,60 +25,58 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, request ide
 		return result, ending
 	})
 	if !info.Ran {
-		i.answerWithoutRunning(w, r, request.Key, opaque, result, err)
+		i.answerWithoutRunning(w, r, c, result, err)
 		return
 	}
-	i.answerAfterTx(w, rec, err, notStoredProblem())
+	i.answerAfterTx(w, r, c, rec, err)
 }
 
-// keylessTx returns a handler that runs next in a transaction without a record.
-func (i *idempotent) keylessTx(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		principal := shortenKeyPart(i.Principal(r))
-		_, r, err := bufferBody(w, r, i.MaxBody) // a slow client must not hold a connection
-		if err != nil {
-			bodyProblem(r, err).write(w, i.DocsURL)
-			return
-		}
-		rec := newTxRecorder(w, i.MaxResponse)
-		info, err := guardInternals.DoUnrecorded(r.Context(), i.guard, shortenKeyPart(i.Operation(r)), principal,
-			func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-				return idempotency.Result{}, i.chooseEnding(runHandler(ctx, ex, rec, r, next), rec)
-			})
-		switch {
-		case info.Ran:
-			i.answerAfterTx(w, rec, err, keylessNotCommittedProblem())
-		case errors.Is(err, idempotency.ErrInvalid):
-			misconfiguredProblem().write(w, i.DocsURL)
-		default:
-			keylessUnavailableProblem().write(w, i.DocsURL)
-		}
-	})
+// runUnrecorded runs next in a transaction without a record.
+func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	c := guardCall{guard: i.guard, keyless: true}
+	principal := shortenKeyPart(i.Principal(r))
+	_, r, err := bufferBody(w, r, i.MaxBody) // a slow client must not hold a connection
+	if err != nil {
+		bodyProblem(r, err).write(w, r, i.DocsURL)
+		return
+	}
+	defer removeUploads(r, r.MultipartForm)
+	rec := newTxRecorder(w, i.MaxResponse)
+	info, err := guardInternals.DoUnrecorded(r.Context(), c.guard, shortenKeyPart(i.Operation(r)), principal,
+		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
+		})
+	if !info.Ran {
+		i.problemForError(r, c, idempotency.Result{}, err).write(w, r, i.DocsURL)
+		return
+	}
+	i.answerAfterTx(w, r, c, rec, err)
 }
 
 // chooseEnding tells the guard how to end the transaction of a handler that has returned. It
 // returns nil to commit, guardaccess.ErrReject to commit only the record, or the reason to roll
 // back.
-func (i *idempotent) chooseEnding(run *Run, rec *recorder) error {
+func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	switch {
+	case rec.status == 0 && writesErrorsLate(rec.w):
+		return errRouterSilence
 	case rec.status == 0: // a router may be about to send an error
 		return mistake("wrote no response")
+	case failsWithStatusOK(rec.snapshot):
+		return mistake("answered in a protocol that reports failures with status 200")
 	case rec.overflowed:
 		return i.tooLargeMistake()
 	case run.effect == Final:
 		return nil
 	}
-	effect := run.effect
-	if effect == 0 {
-		effect = i.Decide(rec.status)
-	}
+	effect := i.decideEffect(c, run, rec.status)
 	success := rec.status < http.StatusBadRequest
 	switch {
 	case success && effect == Final:
 		return nil
 	case success:
 		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.status))
-	case effect == Final:
+	case effect == Final && !c.keyless:
 		return guardaccess.ErrReject
 	case effect == NoEffect:
 		return idempotency.NoEffect(statusError(rec.status))
@@ -97,22 +95,25 @@ func (i *idempotent) tooLargeMistake() mistake {
 }
 
 // answerAfterTx sends the handler's response if it is true, given the guard's error. Otherwise it
-// sends a problem, which is notCommitted if the database is at fault.
-func (i *idempotent) answerAfterTx(w http.ResponseWriter, rec *recorder, err error, notCommitted problem) {
+// sends a problem.
+func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c guardCall, rec *recorder, err error) {
+	if err != nil {
+		retractSuccess(w)
+	}
 	what, isMistake := errors.AsType[mistake](err)
 	_, reportedFailure := errors.AsType[statusError](err)
 	switch {
 	case errors.Is(err, guardaccess.ErrEnded):
-		txEndedProblem().write(w, i.DocsURL)
+		txEndedProblem().write(w, r, i.DocsURL)
 	case err == nil, reportedFailure:
 		rec.finish()
 	case errors.Is(err, guardaccess.ErrTimeout):
-		rolledBackProblem("exceeded ExecTimeout").write(w, i.DocsURL)
+		rolledBackProblem("exceeded ExecTimeout").write(w, r, i.DocsURL)
 	case errors.Is(err, guardaccess.ErrStatementFailed):
-		rolledBackProblem("reported success after a failed statement").write(w, i.DocsURL)
+		rolledBackProblem("reported success after a failed statement").write(w, r, i.DocsURL)
 	case isMistake:
-		rolledBackProblem(what).write(w, i.DocsURL)
+		rolledBackProblem(what).write(w, r, i.DocsURL)
 	default:
-		notCommitted.write(w, i.DocsURL)
+		c.notStoredProblem().write(w, r, i.DocsURL)
 	}
 }

@@ -1,0 +1,56 @@
+package httpguard
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
+)
+
+// serveKeyless handles a request that has a guarded method but no key.
+func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if i.Required {
+		i.keyMissingProblem().write(w, r, i.DocsURL)
+		return
+	}
+	i.decline(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		hasWindow := i.windowGuard != nil && RunOf(r.Context()) == nil
+		switch {
+		case hasWindow && i.Principal(r) != "":
+			i.serveInWindow(w, r, next)
+		case i.transactional:
+			i.runUnrecorded(w, r, next)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	}))
+}
+
+// serveInWindow guards a request that is identified by its content.
+func (i *idempotent) serveInWindow(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	principal := i.Principal(r)
+	body, r, err := bufferBody(w, r, i.MaxBody)
+	if err != nil {
+		bodyProblem(r, err).write(w, r, i.DocsURL)
+		return
+	}
+	defer removeUploads(r, r.MultipartForm)
+	c := guardCall{guard: i.windowGuard, keyless: true}
+	c.Fingerprint = i.keylessFingerprint(r, body)
+	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
+	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
+	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
+	i.runOrReplay(w, r, c, next)
+}
+
+// keylessFingerprint returns the fingerprint of a request without a key. Invalid content is compared
+// byte for byte, and rejecting it is left to the handler.
+func (i *idempotent) keylessFingerprint(r *http.Request, body []byte) fingerprint.Print {
+	scheme := i.Schemes[0]
+	print, err := i.Fingerprint(scheme, r, body)
+	if err != nil {
+		return scheme.Sum([]byte(r.URL.RawQuery), []byte(r.Header.Get("Content-Type")), body)
+	}
+	return print
+}

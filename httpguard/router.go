@@ -1,0 +1,41 @@
+package httpguard
+
+import (
+	"net/http"
+	"time"
+)
+
+// Echo and Gin write a handler's error after the middleware has returned. Until then, a failure
+// looks exactly like a success without a body.
+type (
+	echoWriter interface {
+		Before(func())
+		After(func())
+	}
+	ginWriter interface{ WriteHeaderNow() }
+)
+
+// errRouterSilence is stored as the reason for an unknown outcome, so it must be short.
+const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers")
+
+// writesErrorsLate reports whether w belongs to Echo or Gin.
+func writesErrorsLate(w http.ResponseWriter) bool {
+	switch w.(type) {
+	case echoWriter, ginWriter:
+		return true
+	}
+	return false
+}
+
+// retractSuccess breaks the connection if a handler bypassed the recorder and wrote a success to
+// Gin's writer w. That status cannot be replaced, but it is usually still in the server's buffer.
+func retractSuccess(w http.ResponseWriter) {
+	gin, ok := w.(interface {
+		ginWriter
+		Written() bool
+		Status() int
+	})
+	if ok && gin.Written() && gin.Status() < http.StatusBadRequest {
+		http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0))
+	}
+}

@@ -1,0 +1,62 @@
+package httpguard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+// runWithStore implements runOrReplay for a guard that has a store.
+func (i *idempotent) runWithStore(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
+	c.RunDegraded = i.RunDegraded
+	rec := newRecorder(w, i.MaxResponse)
+	result, info, err := c.guard.Do(r.Context(), c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+		if ex.Degraded {
+			rec.Header().Set(degradedHeader, "true")
+		}
+		run := runHandler(ctx, ex, rec, r, next)
+		switch {
+		case rec.status == 0 && ctx.Err() != nil:
+			// The implicit 200 of net/http would wrongly report success.
+			i.outcomeUnknownProblem(c, "", 0).write(rec, r, i.DocsURL)
+			rec.closed = true
+			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.status))
+		case rec.isSilent() && writesErrorsLate(w):
+			return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
+		}
+		rec.setDefaultStatus()
+		effect := i.decideEffect(c, run, rec.status)
+		if effect != Final {
+			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.status))
+		}
+		return i.encodeResponse(rec), nil
+	})
+	notStored := err == nil && info.StoreErr != nil
+	switch {
+	case !info.Ran:
+		i.answerWithoutRunning(w, r, c, result, err)
+	case notStored && i.StrictPersist && !rec.sent:
+		c.notStoredProblem().write(w, r, i.DocsURL)
+	default:
+		rec.finish()
+	}
+}
+
+// failureOf returns the error that tells the guard why no response is stored. The outcome is
+// unknown unless effect is NoEffect.
+func failureOf(ctx context.Context, effect Effect, why error) error {
+	if effect == NoEffect {
+		return idempotency.NoEffect(why)
+	}
+	if cause := context.Cause(ctx); cause != nil {
+		return fmt.Errorf("%v: %w", why, cause)
+	}
+	return why
+}
+
+// A statusError is the status of a response that is not stored.
+type statusError int
+
+func (e statusError) Error() string { return fmt.Sprintf("httpguard: response status %d", int(e)) }
