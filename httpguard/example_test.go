@@ -30,10 +30,27 @@ func user(r *http.Request) string {
 	return id
 }
 
-// This example wraps one handler in both middlewares. A retry with a key
-// receives the original response, and a double click without a key receives
-// 429. It requires three Redis masters.
+// In this example, a retry with a key and a double click without one both receive
+// the original response.
 func Example() {
+	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{}) // use a shared store in production
+	if err != nil {
+		log.Fatal(err)
+	}
+	protect, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
+		Principal: user, Wait: 10 * time.Second, KeylessWindow: 10 * time.Second,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	http.Handle("POST /orders", login(protect(http.HandlerFunc(createOrder))))
+}
+
+func createOrder(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) }
+
+// In this example, the second click of a double click receives 429. It requires
+// three Redis masters.
+func ExampleSubmitOnce() {
 	locker, err := redlock.Dial([]string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}, redlock.Config{})
 	if err != nil {
 		log.Fatal(err)
@@ -41,6 +58,8 @@ func Example() {
 	defer locker.Close(context.Background())
 	once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{
 		Principal: user,
+		Window:    true, // also reject a click that follows a quick response
+		Keyed:     true, // the route has no Idempotent
 		Decided: func(r *http.Request, d httpguard.Decision, err error) {
 			if d == httpguard.Bypassed {
 				log.Print("unguarded: ", err) // also record a metric and alert on it
@@ -50,21 +69,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{}) // use a shared store in production
-	if err != nil {
-		log.Fatal(err)
-	}
-	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user})
-	if err != nil {
-		log.Fatal(err)
-	}
-
-	createOrder := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.WriteHeader(http.StatusCreated)
-	})
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", login(once(idempotent(createOrder))))
+	mux.Handle("POST /orders", login(once(http.HandlerFunc(createOrder))))
 	log.Fatal(http.ListenAndServe("127.0.0.1:8080", mux))
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
@@ -14,13 +15,16 @@ import (
 func TestIdempotentConfigIsChecked(t *testing.T) {
 	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 	for want, cfg := range map[string]IdempotentConfig{
-		"Principal":   {},
-		"Methods":     {Principal: user, Methods: []string{"POST", "GET"}},
-		"MaxBody":     {Principal: user, MaxBody: -1},
-		"MaxResponse": {Principal: user, MaxResponse: -1},
-		"Statuses":    {Principal: user, Statuses: 2},
-		"RunDegraded": {Principal: user, RunDegraded: true, StrictPersist: true},
-		"DocsURL":     {Principal: user, DocsURL: "docs"},
+		"Principal":                  {},
+		"Methods":                    {Principal: user, Methods: []string{"POST", "GET"}},
+		"MaxBody":                    {Principal: user, MaxBody: -1},
+		"MaxResponse":                {Principal: user, MaxResponse: -1},
+		"Statuses":                   {Principal: user, Statuses: 2},
+		"RunDegraded":                {Principal: user, RunDegraded: true, StrictPersist: true},
+		"Wait":                       {Principal: user, Wait: -1},
+		"KeylessWindow is":           {Principal: user, KeylessWindow: 2*time.Second - 1},
+		"KeylessWindow and Required": {Principal: user, KeylessWindow: time.Minute, Required: true},
+		"DocsURL":                    {Principal: user, DocsURL: "docs"},
 	} {
 		if _, err := Idempotent(guard, cfg); err == nil || !strings.Contains(err.Error(), "IdempotentConfig."+want) {
 			t.Errorf("want an error about %s, got %v", want, err)

@@ -1,13 +1,19 @@
 package httpguard
 
 import (
+	"encoding/json"
 	"math"
+	"net/http"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // Every problem type must link to a heading in docs/http.md, and vice versa.
@@ -54,4 +60,30 @@ func TestSecondsAreRoundedUpAndAtLeastOne(t *testing.T) {
 			t.Errorf("%v: %d, want %d", d, got, want)
 		}
 	}
+}
+
+func TestOnlyNavigationGetsProblemAsText(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		once := submitOnceOn(t, newMemoryLock(), SubmitConfig{Window: true}, answers(500))
+		record(once, click())
+		required := newService(t, IdempotentConfig{Required: true}, idempotency.Config{}).handler
+		for _, h := range []http.Handler{once, required} {
+			ask := func(mode string) answer {
+				r := click()
+				r.Header.Set("Accept", "text/html")
+				r.Header.Set("Sec-Fetch-Mode", mode)
+				return record(h, r)
+			}
+			page, want := ask("navigate"), ask("cors")
+			var p struct{ Title, Detail string }
+			if err := json.Unmarshal([]byte(want.body), &p); err != nil {
+				t.Fatal(err)
+			}
+			want.body = p.Title + "\n\n" + p.Detail + "\n"
+			want.header.Set("Content-Type", "text/plain; charset=utf-8")
+			if !reflect.DeepEqual(page, want) {
+				t.Errorf("got %+v, want %+v", page, want)
+			}
+		}
+	})
 }

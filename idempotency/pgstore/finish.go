@@ -70,6 +70,7 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // [idempotency.Config.ExecTimeout] so that the execution ends before the first
 // renewal. A longer lease also delays the takeover after a crash. Other
 // serialization failures, in CompleteTx or the commit, can be retried as usual.
+// For an HTTP request without a key, the lease is the KeylessWindow.
 //
 // For a pgx transaction, use [CompletePgx].
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {

@@ -15,7 +15,8 @@ const poolerRemedy = "prepared statements belong to one session, but a pooler su
 // renewalRemedy is conditional because a takeover, or a conflict between
 // SERIALIZABLE transactions, has the same SQLSTATE as a renewal.
 const renewalRemedy = "a REPEATABLE READ or SERIALIZABLE transaction cannot span a lease renewal, which occurs every third of Config.Lease: " +
-	"if the transaction takes that long, use READ COMMITTED or set Lease to four times ExecTimeout"
+	"if the transaction takes that long, use READ COMMITTED or set Lease to four times ExecTimeout; " +
+	"for a request without a key, KeylessWindow replaces Lease"
 
 // remedies maps SQLSTATE codes to suggested fixes.
 var remedies = map[string]string{

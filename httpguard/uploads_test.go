@@ -1,0 +1,76 @@
+package httpguard
+
+import (
+	"mime/multipart"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+)
+
+// uploadRequest returns a request with one file and a random boundary.
+func uploadRequest(t *testing.T) *http.Request {
+	var body strings.Builder
+	form := multipart.NewWriter(&body)
+	file, err := form.CreateFormFile("file", "receipt.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	file.Write([]byte("one book"))
+	form.Close()
+	return encodedBody{form.FormDataContentType(), "", body.String()}.request("/orders")
+}
+
+func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	wantFiles := func(t *testing.T, want int) {
+		t.Helper()
+		if files, err := os.ReadDir(dir); err != nil || len(files) != want {
+			t.Errorf("got %d temporary files (%v), want %d", len(files), err, want)
+		}
+	}
+	once := func(h http.Handler) http.Handler { return submitOnceOn(t, newMemoryLock(), SubmitConfig{}, h) }
+	idempotent := func(h http.Handler) http.Handler {
+		return idempotentOn(t, newGuard(t, memstore.New(nil), idempotency.Config{}), IdempotentConfig{KeylessWindow: time.Hour}, h)
+	}
+	for name, c := range map[string]struct {
+		wrap   func(http.Handler) http.Handler
+		method string
+		key    []string
+	}{
+		"SubmitOnce":              {once, "POST", nil},
+		"SubmitOnce, keyed":       {once, "POST", []string{"k1"}},
+		"Idempotent":              {idempotent, "POST", nil},
+		"Idempotent, keyed":       {idempotent, "POST", []string{"k1"}},
+		"Idempotent, not guarded": {idempotent, "PUT", []string{"k1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, end := range []http.HandlerFunc{created, panics} {
+				r := uploadRequest(t)
+				r.Method, r.Header["Idempotency-Key"] = c.method, c.key
+				parsed := false
+				recorded(c.wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					parsed = r.ParseMultipartForm(0) == nil
+					wantFiles(t, 1)
+					end(w, r)
+				})), r)
+				if !parsed {
+					t.Error("the form was not parsed")
+				}
+				wantFiles(t, 0)
+			}
+		})
+	}
+	t.Run("form of outer middleware", func(t *testing.T) {
+		r := uploadRequest(t)
+		r.Header.Set("Idempotency-Key", "k1")
+		r.ParseMultipartForm(0)
+		isOrder(t, record(once(http.HandlerFunc(created)), r), false)
+		wantFiles(t, 1)
+	})
+}
