@@ -36,7 +36,7 @@ func routes(ctx context.Context, db *sql.DB) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	protect, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user, Required: true})
+	protect, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user, Required: true, Wait: 10 * time.Second})
 	if err != nil {
 		return nil, err
 	}

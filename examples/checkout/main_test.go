@@ -53,7 +53,7 @@ func TestCheckoutSellsEachBookOnce(t *testing.T) {
 	var duplicates sync.WaitGroup
 	for range 20 {
 		duplicates.Go(func() {
-			if got := order("u1", "a", "42"); got != "201 order 1\n" && !strings.Contains(got, "#in-progress") {
+			if got := order("u1", "a", "42"); got != "201 order 1\n" {
 				t.Errorf("a duplicate got %q", got)
 			}
 		})

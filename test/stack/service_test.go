@@ -39,9 +39,9 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// protect is the function in docs/http.md, with the hooks from telemetry/README.md
-// and timeouts for a busy machine.
-func protect(createOrder http.Handler, db *sql.DB, locker *redlock.Locker, user func(*http.Request) string, findOrder idempotency.Reconciler, t *telemetry.Telemetry) (http.Handler, error) {
+// protect and rejectDuplicates are the functions in docs/http.md, with the hooks
+// from telemetry/README.md and timeouts for a busy machine.
+func protect(createOrder http.Handler, db *sql.DB, user func(*http.Request) string, findOrder idempotency.Reconciler, t *telemetry.Telemetry) (http.Handler, error) {
 	store, err := pgstore.New(db, pgstore.Config{})
 	if err != nil {
 		return nil, err
@@ -53,15 +53,15 @@ func protect(createOrder http.Handler, db *sql.DB, locker *redlock.Locker, user 
 	if err != nil {
 		return nil, err
 	}
-	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user})
+	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user, Wait: time.Minute, KeylessWindow: time.Minute})
 	if err != nil {
 		return nil, err
 	}
-	once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: user, Decided: t.Submitted})
-	if err != nil {
-		return nil, err
-	}
-	return once(idempotent(createOrder)), nil // wrap in authentication and compression
+	return idempotent(createOrder), nil // wrap in authentication and compression
+}
+
+func rejectDuplicates(locker *redlock.Locker, user func(*http.Request) string, t *telemetry.Telemetry) (func(http.Handler) http.Handler, error) {
+	return httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: user, Window: true, Keyed: true, Decided: t.Submitted})
 }
 
 // runInstance serves on the listener in file descriptor 3 until SIGTERM. It sets
@@ -88,7 +88,7 @@ func runInstance() error {
 	// The short MaxTTL shortens the quarantine of the new nodes. The long
 	// NodeTimeout keeps a busy machine from looking like an outage.
 	locker, err := redlock.Dial([]string{os.Getenv("STACK_NODES")}, redlock.Config{
-		Fenced: true, TTL: 5 * time.Second, MaxTTL: 5 * time.Second, NodeTimeout: 1250 * time.Millisecond, Trace: t.Lock(),
+		Fenced: true, TTL: 5 * time.Second, MaxTTL: 6 * time.Second, NodeTimeout: 1250 * time.Millisecond, Trace: t.Lock(),
 	})
 	if err != nil {
 		return err
@@ -109,7 +109,12 @@ func runInstance() error {
 	findOrder := func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
 		return idempotency.CannotTell("no request should be interrupted"), nil
 	}
-	orders, err := protect(&orderHandler{db, locker, t, os.Getenv("STACK_GATE")}, db, locker, user, findOrder, t)
+	handler := &orderHandler{db, locker, t, os.Getenv("STACK_GATE")}
+	once, err := rejectDuplicates(locker, user, t)
+	if err != nil {
+		return err
+	}
+	orders, err := protect(handler, db, user, findOrder, t)
 	if err != nil {
 		return err
 	}
@@ -124,6 +129,8 @@ func runInstance() error {
 	go watch.Run(ctx)
 	mux := http.NewServeMux()
 	mux.Handle("/orders", orders)
+	mux.Handle("PUT /orders", once(handler))
+	mux.Handle("DELETE /orders", once(handler))
 	mux.Handle("/readyz", watch)
 	mux.Handle("/metrics", promhttp.Handler())
 	server := &http.Server{Handler: mux}

@@ -3,6 +3,7 @@ package stack
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"regexp"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -33,7 +35,7 @@ var kinds = []requestKind{
 }
 
 // isRecorded reports whether Idempotent, rather than SubmitOnce, guards k.
-func (k requestKind) isRecorded() bool { return k.keyed && (k.method == "POST" || k.method == "PATCH") }
+func (k requestKind) isRecorded() bool { return k.method == "POST" || k.method == "PATCH" }
 
 // A response is the result of a request.
 type response struct {
@@ -100,34 +102,25 @@ func testDuplicatesRunOnce(t *testing.T, d *deployment, kind requestKind) {
 	for n := range duplicates {
 		go func() { responses <- d.order(n, kind, "product=0&wait", name) }()
 	}
-	rejection := http.StatusTooManyRequests
+	// SubmitOnce rejects the copies at once, but behind Idempotent they wait for the original.
+	want := map[response]int{{status: http.StatusCreated}: 1}
 	if kind.isRecorded() {
-		rejection = http.StatusConflict
+		want[response{status: http.StatusCreated, replayed: true}] = duplicates - 1
+	} else {
+		want[response{status: http.StatusTooManyRequests}] = duplicates - 1
 	}
-	// Keep each running handler at the gate until every copy has been decided.
-	var running []chan struct{}
-	for range duplicates {
+	got := map[response]int{}
+	for answered := 0; answered < duplicates; {
 		select {
 		case open := <-d.waiting:
-			running = append(running, open)
-		case got := <-responses:
-			if got.status != rejection {
-				t.Errorf("duplicate: got %+v, want status %d", got, rejection)
-			}
+			time.AfterFunc(300*time.Millisecond, func() { close(open) }) // a slow handler
+		case r := <-responses:
+			got[response{status: r.status, replayed: r.replayed}]++
+			answered++
 		}
 	}
-	for _, open := range running {
-		close(open)
-		if got := <-responses; got.status != http.StatusCreated {
-			t.Errorf("original: got %+v, want status 201", got)
-		}
-	}
-	if kind.isRecorded() {
-		for n := range d.instances {
-			if got := d.order(n, kind, "product=0&wait", name); got.status != http.StatusCreated || !got.replayed {
-				t.Errorf("retry: got %+v, want a replay", got)
-			}
-		}
+	if !maps.Equal(got, want) {
+		t.Errorf("got responses %+v, want %+v", got, want)
 	}
 	if n := d.countOrders(t, strconv.Quote(name)); n != 1 {
 		t.Errorf("got %d orders, want 1", n)
@@ -176,7 +169,7 @@ func testMetricsDescribeEveryLayer(t *testing.T, d *deployment) {
 		_, page := d.get(t, in.url+"/metrics")
 		all += page
 	}
-	orders, rejected := d.countOrders(t, "%"), duplicates-1
+	orders, copies := d.countOrders(t, "%"), duplicates-1
 	var records int
 	must(t, d.db.QueryRowContext(t.Context(), "SELECT count(*) FROM idempotency_record").Scan(&records))
 	sum := func(series string) (total int) {
@@ -195,9 +188,9 @@ func testMetricsDescribeEveryLayer(t *testing.T, d *deployment) {
 	admitted := orders - records - bypassed
 	for series, want := range map[string]int{
 		`quorumlock_submit_decisions_total{.*decision="admitted"`:                 admitted,
-		`quorumlock_submit_decisions_total{.*decision="refused"`:                  6 * rejected,
+		`quorumlock_submit_decisions_total{.*decision="refused"`:                  4 * copies,
 		`quorumlock_idempotency_claims_total{.*outcome="created".* /orders"`:      records,
-		`quorumlock_idempotency_claims_total{.*outcome="in_progress".* /orders"`:  2 * rejected,
+		`quorumlock_idempotency_claims_total{.*outcome="replay".* /orders"`:       4 * copies,
 		`quorumlock_fence_checks_total{quorumlock_resource="stock"`:               orders,
 		`quorumlock_lock_hold_duration_seconds_count{quorumlock_resource="stock"`: orders,
 		`quorumlock_lock_node_voting`:                                             len(d.instances) * len(d.nodes),
@@ -236,18 +229,20 @@ func testShutdownFinishesRequests(t *testing.T, d *deployment) {
 }
 
 func TestServiceUsesSetupFromManual(t *testing.T) {
-	function := regexp.MustCompile(`(?ms)^func protect\(.*?^}`)
+	function := regexp.MustCompile(`(?ms)^func (protect|rejectDuplicates)\(.*?^}`)
 	read := func(name string) string {
 		text, err := os.ReadFile(name)
 		must(t, err)
-		return string(function.Find(text))
+		return strings.Join(function.FindAllString(string(text), -1), "\n")
 	}
 	want := strings.NewReplacer(
 		"idempotency.Reconciler)", "idempotency.Reconciler, t *telemetry.Telemetry)",
 		"tracelog.Idempotency(slog.Default())", "t.Idempotency(), StoreTimeout: 10 * time.Second, Lease: time.Minute",
-		"SubmitConfig{Principal: user}", "SubmitConfig{Principal: user, Decided: t.Submitted}",
+		"10 * time.Second", "time.Minute",
+		"string) (", "string, t *telemetry.Telemetry) (",
+		"Keyed: true", "Keyed: true, Decided: t.Submitted",
 	).Replace(read("../../docs/http.md"))
 	if got := read("service_test.go"); got != want || got == "" {
-		t.Errorf("protect differs from the manual; want:\n%s", want)
+		t.Errorf("the recipes differ from the manual; want:\n%s", want)
 	}
 }
