@@ -20,8 +20,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// A tabPool holds the idle tabs of a browser.
+type tabPool chan context.Context
+
 // startChromium starts a browser that can reach only 127.0.0.1.
-func startChromium(t *testing.T) context.Context {
+func startChromium(t *testing.T) tabPool {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -37,15 +40,22 @@ func startChromium(t *testing.T) context.Context {
 	browser, quit := chromedp.NewContext(allocator)
 	t.Cleanup(quit)
 	must(t, chromedp.Do(browser))
-	return browser
+	tabs := make(tabPool, 4) // Chromium opens at most six connections to a host
+	for range cap(tabs) {
+		tab, closeTab := chromedp.NewContext(browser)
+		t.Cleanup(closeTab)
+		must(t, chromedp.Do(tab))
+		tabs <- tab
+	}
+	return tabs
 }
 
-// doubleClick opens the form at url in a new tab and clicks its button twice, gap apart. It returns
+// doubleClick opens the form at url in an idle tab and clicks its button twice, gap apart. It returns
 // the text of the page that follows.
-func doubleClick(browser context.Context, url string, gap time.Duration) (string, error) {
-	tab, closeTab := chromedp.NewContext(browser)
-	defer closeTab()
-	tab, cancel := context.WithTimeout(tab, waitTimeout)
+func (p tabPool) doubleClick(url string, gap time.Duration) (string, error) {
+	idle := <-p
+	defer func() { p <- idle }()
+	tab, cancel := context.WithTimeout(idle, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(tab, chromedp.Navigate(url)); err != nil {
 		return "", err

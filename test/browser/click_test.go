@@ -63,17 +63,17 @@ func TestDoubleClicksGiveOneOrderAndItsConfirmation(t *testing.T) {
 	}
 }
 
-func testDoubleClicks(t *testing.T, browser context.Context, s *site) {
+func testDoubleClicks(t *testing.T, browser tabPool, s *site) {
 	const ms = time.Millisecond
 	handlers := []time.Duration{5 * ms, 50 * ms, 300 * ms, 1000 * ms, 4000 * ms}
 	gaps := []time.Duration{20 * ms, 40 * ms, 70 * ms, 100 * ms, 150 * ms, 200 * ms, 300 * ms, 500 * ms, 700 * ms, 900 * ms}
 	pages := make([]string, len(handlers)*len(gaps))
 	confirmed := make([]time.Time, len(pages))
 	var tabs errgroup.Group
-	tabs.SetLimit(4) // Chromium opens six connections to a host
+	tabs.SetLimit(cap(browser))
 	for customer := range pages {
 		tabs.Go(func() (err error) {
-			pages[customer], err = doubleClick(browser, s.form(customer, handlers[customer/len(gaps)]), gaps[customer%len(gaps)])
+			pages[customer], err = browser.doubleClick(s.form(customer, handlers[customer/len(gaps)]), gaps[customer%len(gaps)])
 			confirmed[customer] = time.Now()
 			return err
 		})
@@ -91,7 +91,7 @@ func testDoubleClicks(t *testing.T, browser context.Context, s *site) {
 	}
 
 	time.Sleep(time.Until(confirmed[0].Add(window)))
-	page, err := doubleClick(browser, s.form(0, handlers[0]), 150*ms)
+	page, err := browser.doubleClick(s.form(0, handlers[0]), 150*ms)
 	must(t, err)
 	if orders := s.orders(t, 0); orders != pages[0]+", "+page {
 		t.Errorf("after a deliberate second order, the customer sees %q and has %q", page, orders)
@@ -108,7 +108,7 @@ func TestSubmitOnceKeepsOrderOfCanceledClick(t *testing.T) {
 		t.Cleanup(func() { locker.Close(context.Background()) })
 		return httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: user, Window: true, TTL: window})
 	})
-	page, err := doubleClick(browser, s.form(0, 3*time.Second), 2*time.Second)
+	page, err := browser.doubleClick(s.form(0, 3*time.Second), 2*time.Second)
 	must(t, err)
 	if !strings.HasPrefix(page, "The same request was just submitted\n") {
 		t.Errorf("the customer sees %q", page)
