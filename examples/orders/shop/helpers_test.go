@@ -1,0 +1,100 @@
+package shop
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/redlocktest"
+)
+
+const oneItem = `{"productId":42,"quantity":1}`
+
+// testConfig returns a Config that works in virtual time. It numbers its orders
+// o1, o2 and so on, and no constraint catches a duplicate.
+func testConfig(t *testing.T) Config {
+	db := sql.OpenDB(emptyDB{})
+	t.Cleanup(func() { db.Close() })
+	locker := redlocktest.New(t)
+	var placed atomic.Int32
+	return Config{
+		DB: db, Log: slog.New(slog.DiscardHandler), Lease: 15 * time.Second,
+		Submit: httpguard.Quorum(locker), Locks: locker, Records: memstore.New(nil),
+		Place: func(context.Context, *sql.Tx, Order, fence.Token) (httpguard.Response, error) {
+			return Created(fmt.Sprint("o", placed.Add(1))), nil
+		},
+		Pay:     func(context.Context, string, int64) (string, error) { return "", ErrRefused },
+		Checked: func([]Violation, error) {},
+	}
+}
+
+// beforePlace returns a copy of c that calls hook before it places an order. If
+// hook fails, so does the order.
+func beforePlace(c Config, hook func(Order) error) Config {
+	place := c.Place
+	c.Place = func(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (httpguard.Response, error) {
+		if err := hook(o); err != nil {
+			return httpguard.Response{}, err
+		}
+		return place(ctx, tx, o, token)
+	}
+	return c
+}
+
+func newShop(t *testing.T, c Config) *Shop {
+	t.Helper()
+	s, err := New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// postOrder sends an order as the user u1001. An empty key omits the header.
+func postOrder(s *Shop, key, body string) *httptest.ResponseRecorder {
+	r := httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader(body))
+	r.Header = http.Header{"X-User": {"u1001"}, "Content-Type": {"application/json"}}
+	if key != "" {
+		r.Header.Set("Idempotency-Key", key)
+	}
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, r)
+	return w
+}
+
+func wantResponse(t *testing.T, w *httptest.ResponseRecorder, status int, text string) {
+	t.Helper()
+	if w.Code != status || !strings.Contains(w.Body.String(), text) {
+		t.Errorf("got %d %s, want %d with %s", w.Code, w.Body, status, text)
+	}
+}
+
+// emptyDB is a database driver whose transactions succeed and whose queries find no rows.
+type emptyDB struct{}
+
+func (d emptyDB) Connect(context.Context) (driver.Conn, error) { return d, nil }
+func (d emptyDB) Begin() (driver.Tx, error)                    { return d, nil }
+func (emptyDB) Driver() driver.Driver                          { return nil }
+func (emptyDB) Prepare(string) (driver.Stmt, error)            { return nil, errors.ErrUnsupported }
+func (emptyDB) Commit() error                                  { return nil }
+func (emptyDB) Rollback() error                                { return nil }
+func (emptyDB) Close() error                                   { return nil }
+func (emptyDB) Columns() []string                              { return nil }
+func (emptyDB) Next([]driver.Value) error                      { return io.EOF }
+
+func (d emptyDB) QueryContext(context.Context, string, []driver.NamedValue) (driver.Rows, error) {
+	return d, nil
+}
