@@ -65,8 +65,8 @@ func (s *Shop) order(ctx context.Context, o Order) (answer httpguard.Response, e
 			return answer, err
 		}
 		answer, err = s.write(ctx, o, lease)
-		if lease != nil { // a failed release does not affect a committed order
-			note(ctx, "left_ms", lease.Remaining().Milliseconds(), "lost", lease.Release(ctx) != nil)
+		if lease != nil {
+			releaseLock(ctx, lease)
 		}
 		if !errors.Is(err, fence.ErrStale) {
 			return answer, err
@@ -98,6 +98,17 @@ func (s *Shop) lock(ctx context.Context, key string) (*redlock.Lease, error) {
 	}
 	note(ctx, "unlocked", err.Error())
 	return nil, nil
+}
+
+// releaseLock releases lease and logs the outcome. A failed release does not affect a committed order.
+func releaseLock(ctx context.Context, lease *redlock.Lease) {
+	note(ctx, "left_ms", lease.Remaining().Milliseconds())
+	err := lease.Release(ctx)
+	lost := errors.Is(err, redlock.ErrLost)
+	note(ctx, "lost", lost)
+	if err != nil && !lost { // too few nodes replied; the key is deleted later or expires
+		note(ctx, "release", "uncertain")
+	}
 }
 
 // write runs the order's transaction. Once started, it continues even if the lease expires or the client
