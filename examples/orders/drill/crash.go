@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 )
 
 const one = `{"productId":42,"quantity":1,"addressVersion":"3","couponId":null}`
@@ -64,6 +66,31 @@ func crashTwice(s *stage) {
 	}
 	s.settled(1, 1)
 	s.logf("two instances crashed; the retry got %s", statuses(append(before, a.status)))
+}
+
+// crashUnretried kills an instance after it commits an order, and sends no retry.
+// The sweep of another instance must complete the record.
+func crashUnretried(s *stage) {
+	s.strict()
+	s.stock(42, 1)
+	dying := s.start("-at", "committed")
+	s.orderWithRetry(dying, "u1001", "req-001", one)
+	s.reached(dying)
+	<-dying.Ended()
+	c := s.redis(s.Records.Addr().String())
+	defer c.Close()
+	exists := func(f idempotency.Filter) bool {
+		for _, err := range redisstore.New(c, redisstore.Config{}).List(s.ctx, f) {
+			must(err)
+			return true
+		}
+		return false
+	}
+	s.until("the record's lease expires", func() bool { return exists(idempotency.Filter{Due: true}) })
+	s.start() // an instance sweeps when it starts
+	s.until("a sweep completes the record", func() bool { return exists(idempotency.Filter{State: idempotency.StateSuccess}) })
+	s.settled(1, 1)
+	s.logf("no retry came; a sweep found the order and completed its record")
 }
 
 // settled waits for all payments and events to finish, then checks the

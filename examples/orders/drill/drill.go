@@ -30,6 +30,7 @@ func Drills() []Drill {
 	}
 	return append(all,
 		Drill{"crash-twice", "the instance that takes over is killed too", crashTwice},
+		Drill{"crash-unretried", "the client does not retry after a crash", crashUnretried},
 		Drill{"unanswered", "a commit succeeds but its reply is lost", unanswered},
 		Drill{"killed-holder", "a process crashes while holding the lock", killedHolder},
 		Drill{"late-write", "a process pauses in its transaction and resumes after another has written", lateWrite},

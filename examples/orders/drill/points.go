@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"iter"
 	"net/http"
 	"os"
 	"path"
@@ -150,6 +151,15 @@ func (s trappedStore) Complete(ctx context.Context, r idempotency.CompleteReques
 		s.trap.reach("completed")
 	}
 	return c, err
+}
+
+// List implements idempotency.Lister, which embedding alone would hide from the
+// shop's sweeps. A store that is not a Lister appears empty.
+func (s trappedStore) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
+	if lister, ok := s.Store.(idempotency.Lister); ok {
+		return lister.List(ctx, f)
+	}
+	return func(func(idempotency.Record, error) bool) {}
 }
 
 // transport returns a payment transport that adds the "charged" point. If

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -141,38 +140,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	}
 	log.Info("listening", "addr", listener.Addr().String())
 	watch := measure.Watch(locker)
-	return serve(ctx, listener, measure.Handler(service, watch), service.Work, watch.Run)
-}
-
-// serve runs the HTTP server and background jobs until ctx is canceled. It then
-// waits up to 10 seconds in total for requests and jobs to finish.
-func serve(ctx context.Context, listener net.Listener, handler http.Handler, work ...func(context.Context)) error {
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
-	worked := make(chan struct{})
-	go func() { // serve waits for it
-		var all sync.WaitGroup
-		for _, job := range work {
-			all.Go(func() { job(ctx) })
-		}
-		all.Wait()
-		close(worked)
-	}()
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(listener) }()
-	select {
-	case err := <-ended:
-		return err
-	case <-ctx.Done():
-	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-	defer cancel()
-	err := server.Shutdown(last)
-	select {
-	case <-worked:
-	case <-last.Done():
-		err = errors.Join(err, last.Err())
-	}
-	return err
+	return serve(ctx, listener, measure.Handler(service, watch), service.Wait, service.Work, watch.Run)
 }
 
 // purgeRecords deletes expired idempotency records every minute until ctx is

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -73,6 +74,23 @@ func postOrder(s *Shop, key, body string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	s.ServeHTTP(w, r)
 	return w
+}
+
+// claimAndCrash leaves the record of an instance that crashed while it ordered oneItem.
+func claimAndCrash(t *testing.T, s *Shop, value string) idempotency.Key {
+	t.Helper()
+	var o Order
+	if _, err := o.read([]byte(oneItem)); err != nil {
+		t.Fatal(err)
+	}
+	key := idempotency.Key{Operation: "orders", Principal: "u1001", Value: value}
+	_, err := s.Records.Claim(t.Context(), idempotency.ClaimRequest{
+		Key: key, Fingerprint: o.Print, Owner: idempotency.NewToken(), Lease: s.Lease, Retention: 24 * time.Hour,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key
 }
 
 func wantResponse(t *testing.T, w *httptest.ResponseRecorder, status int, text string) {

@@ -27,7 +27,7 @@ type Config struct {
 	DB      *sql.DB           // PostgreSQL database with the tables in schema.sql
 	Log     *slog.Logger      // receives request logs and worker errors
 	Submit  httpguard.Locker  // blocks double submits of requests without an idempotency key
-	Records idempotency.Store // stores the first response for each idempotency key
+	Records idempotency.Store // stores the first response for each idempotency key; sweeps need an [idempotency.Lister]
 	Place   Placer            // writes the order; normally [Place]
 	Pay     Partner           // charges the customer
 	Locks   interface {       // serializes the orders for each product; normally a *redlock.Locker
@@ -55,6 +55,8 @@ type Placer func(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (h
 type Shop struct {
 	Config
 	http.Handler
+
+	guard *idempotency.Guard // nil unless New created the Shop
 }
 
 // New returns a Shop, or an error if c is invalid.
@@ -86,6 +88,7 @@ func New(c Config) (*Shop, error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
+	s.guard = guard
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders", login(readOrder(once(idempotent(http.HandlerFunc(s.create))))))
 	mux.Handle("POST /orders/{id}/cancel", login(s.cancel))
@@ -97,6 +100,10 @@ func New(c Config) (*Shop, error) {
 	s.Handler = s.logged(mux)
 	return s, nil
 }
+
+// Wait blocks until no order or call to Records is in progress, or returns the error of ctx. Call it after
+// the server and [Shop.Work] have stopped, and before closing Records. s must come from [New].
+func (s *Shop) Wait(ctx context.Context) error { return s.guard.Wait(ctx) }
 
 //go:embed *.sql
 var statements embed.FS

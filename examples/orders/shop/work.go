@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Work processes payments, sends events and checks invariants until ctx is canceled, then waits for running jobs.
+// Work processes payments, sends events, checks invariants and sweeps idempotency records until ctx is
+// canceled, then waits for running jobs.
 func (s *Shop) Work(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -33,6 +34,9 @@ func (s *Shop) Work(ctx context.Context) {
 	all.Go(func() { job(200*time.Millisecond, s.payNext) })
 	all.Go(func() { job(200*time.Millisecond, s.sendNext) })
 	all.Go(func() { job(10*time.Second, s.checkInvariants) })
+	if s.guard != nil {
+		all.Go(func() { s.sweepRecords(ctx) })
+	}
 }
 
 // sendNext delivers the oldest due outbox event, then marks it as sent. Delivery is at least once.
