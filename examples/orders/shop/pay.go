@@ -68,26 +68,8 @@ func (s *Shop) cancel(w http.ResponseWriter, r *http.Request) {
 	case err == nil && status != "CANCELLED":
 		NewProblem(http.StatusConflict, "too-late", "cannot cancel an order with status %s", status).send(w)
 	case err == nil || errors.Is(err, sql.ErrNoRows) || !isText(id, 64):
-		s.show("order-now")(w, r)
+		s.show("order-now", notFound)(w, r)
 	default:
 		NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry later").send(w)
-	}
-}
-
-// show returns a handler that serves the named query's JSON result for the user, {id} and ?key= values.
-func (s *Shop) show(statement string) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		found, err := []byte(nil), sql.ErrNoRows
-		if id, key := r.PathValue("id"), r.URL.Query().Get("key"); isText(id+key, 320) {
-			err = s.DB.QueryRowContext(r.Context(), Statement(statement), orderOf(r).User, id, key).Scan(&found)
-		}
-		if errors.Is(err, sql.ErrNoRows) {
-			NewProblem(http.StatusNotFound, "not-found", "not found; if the order is still being placed, retry later").send(w)
-		} else if err != nil {
-			NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry later").send(w)
-		} else {
-			w.Header().Set("Content-Type", "application/json")
-			w.Write(append(found, '\n'))
-		}
 	}
 }

@@ -22,6 +22,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// operation names POST /orders in idempotency records.
+const operation = "orders"
+
 // Config holds the dependencies and settings of a [Shop]. All instances must use the same settings.
 type Config struct {
 	DB      *sql.DB           // PostgreSQL database with the tables in schema.sql
@@ -77,7 +80,7 @@ func New(c Config) (*Shop, error) {
 	})
 	idempotent, err3 := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(r *http.Request) string { return orderOf(r).User },
-		Operation: func(*http.Request) string { return "orders" },
+		Operation: func(*http.Request) string { return operation },
 		Fingerprint: func(_ *fingerprint.Scheme, r *http.Request, _ []byte) (fingerprint.Print, error) {
 			return orderOf(r).Print, nil
 		},
@@ -92,10 +95,10 @@ func New(c Config) (*Shop, error) {
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders", login(readOrder(once(idempotent(http.HandlerFunc(s.create))))))
 	mux.Handle("POST /orders/{id}/cancel", login(s.cancel))
-	mux.Handle("GET /orders/{id}", login(s.show("order-now")))
-	mux.Handle("GET /orders", login(s.show("order-now")))
-	mux.Handle("GET /stock/{id}", s.show("stock-now"))
-	mux.Handle("GET /readyz", s.show("ready"))
+	mux.Handle("GET /orders/{id}", login(s.show("order-now", notFound)))
+	mux.Handle("GET /orders", login(s.show("order-now", s.explainMissingOrder)))
+	mux.Handle("GET /stock/{id}", s.show("stock-now", notFound))
+	mux.Handle("GET /readyz", s.show("ready", notFound))
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	s.Handler = s.logged(mux)
 	return s, nil
