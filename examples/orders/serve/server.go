@@ -10,9 +10,13 @@ import (
 )
 
 // serve runs the HTTP server and background jobs until ctx is canceled. It then
-// waits up to 10 seconds in total for requests, jobs and finally drain.
+// waits up to 10 seconds in total for requests, jobs and finally drain. After
+// 5 seconds, it cancels the contexts of the remaining requests.
 func serve(ctx context.Context, listener net.Listener, handler http.Handler, drain func(context.Context) error, work ...func(context.Context)) error {
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
+	requests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelRequests()
+	server.BaseContext = func(net.Listener) context.Context { return requests }
 	worked := make(chan struct{})
 	go func() { // serve waits for it
 		var all sync.WaitGroup
@@ -31,6 +35,9 @@ func serve(ctx context.Context, listener net.Listener, handler http.Handler, dra
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
+	// A waiting duplicate could outlast the shutdown. An order that has started ignores this cancellation.
+	interrupt := time.AfterFunc(5*time.Second, cancelRequests)
+	defer interrupt.Stop()
 	err := server.Shutdown(last)
 	select {
 	case <-worked:

@@ -66,7 +66,11 @@ func newShop(t *testing.T, c Config) *Shop {
 
 // postOrder sends an order as the user u1001. An empty key omits the header.
 func postOrder(s *Shop, key, body string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader(body))
+	return postOrderContext(context.Background(), s, key, body)
+}
+
+func postOrderContext(ctx context.Context, s *Shop, key, body string) *httptest.ResponseRecorder {
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/orders", strings.NewReader(body))
 	r.Header = http.Header{"X-User": {"u1001"}, "Content-Type": {"application/json"}}
 	if key != "" {
 		r.Header.Set("Idempotency-Key", key)

@@ -22,8 +22,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// operation names POST /orders in idempotency records.
-const operation = "orders"
+const (
+	operation   = "orders"         // names POST /orders in idempotency records
+	execTimeout = 30 * time.Second // how long an order may keep renewing its record
+)
 
 // Config holds the dependencies and settings of a [Shop]. All instances must use the same settings.
 type Config struct {
@@ -74,9 +76,9 @@ func New(c Config) (*Shop, error) {
 		RequireLock: c.NeedRedis, Decided: c.Decided,
 	})
 	guard, err2 := idempotency.New(c.Records, idempotency.Config{
-		Lease: c.Lease, Reconciler: s.reconcile, Trace: c.Trace,
+		Lease: c.Lease, ExecTimeout: execTimeout, Reconciler: s.reconcile, Trace: c.Trace,
 		StoreTimeout: 250 * time.Millisecond, // an outage delays each request by twice this timeout
-		UnknownRetry: time.Second,            // short, because the orders table can always resolve the outcome
+		UnknownRetry: time.Millisecond,       // a retry gets 202 meanwhile, although the orders table has the outcome
 	})
 	idempotent, err3 := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(r *http.Request) string { return orderOf(r).User },
@@ -87,13 +89,15 @@ func New(c Config) (*Shop, error) {
 		Statuses:    httpguard.Accepted,
 		StatusURL:   func(_ *http.Request, k idempotency.Key) string { return "/orders?key=" + url.QueryEscape(k.Value) },
 		RunDegraded: !c.NeedRedis,
+		// Most clients take 202 for success, so outwait an original that crashes at the last moment.
+		Wait: execTimeout + c.Lease + time.Second,
 	})
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
 	s.guard = guard
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", login(readOrder(once(idempotent(http.HandlerFunc(s.create))))))
+	mux.Handle("POST /orders", login(readOrder(once(failInterrupted(idempotent(http.HandlerFunc(s.create)))))))
 	mux.Handle("POST /orders/{id}/cancel", login(s.cancel))
 	mux.Handle("GET /orders/{id}", login(s.show("order-now", notFound)))
 	mux.Handle("GET /orders", login(s.show("order-now", s.explainMissingOrder)))
