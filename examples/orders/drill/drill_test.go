@@ -63,8 +63,8 @@ func TestDrill(t *testing.T) {
 	}
 }
 
-// Each row takes seconds, so test only two: one that must produce duplicates
-// and one that must not. "orders drill layers" runs all rows.
+// Each row takes seconds, so test only two: one in which retries must produce
+// duplicates and one in which they must not. "orders drill layers" runs all rows.
 func TestLayersDetectsDuplicateOrders(t *testing.T) {
 	pgproc.Require(t)
 	for _, c := range Layers(t.Context(), dsn, [][]string{{"key"}, {"key", "constraint"}}) {

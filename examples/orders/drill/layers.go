@@ -27,14 +27,15 @@ type experiment struct {
 // rows lists the sets of layers to disable by default, one for each row of the
 // results table.
 var rows = []string{
-	"", "guard", "key", "lock", "fence", "constraint", "ids",
+	"", "guard", "key", "lock", "fence", "constraint", "ids", "guard,key",
 	"guard,constraint", "key,constraint", "lock,constraint", "fence,constraint", "guard,key,lock,fence,constraint",
 }
 
 var experiments = []experiment{
 	{"two clicks, no key", "", 1, func(gone func(string) bool) bool {
-		return gone("constraint") && gone("guard")
+		return gone("constraint") && gone("guard") && gone("key")
 	}, twoClicks},
+	{"human double click", "", 1, func(gone func(string) bool) bool { return gone("key") }, humanClicks},
 	{"100 times the same", "100 duplicates", 1, func(gone func(string) bool) bool {
 		return gone("constraint") && gone("key")
 	}, hundredTimes},
@@ -124,7 +125,7 @@ func (s *stage) threeWithout(without string) []*local.Instance {
 
 func twoClicks(s *stage, without string) int {
 	s.stock(42, 5)
-	s.Partner.Away.Store(true) // keep the first order unpaid; after payment, a second order is legitimate
+	s.Partner.Away.Store(true) // keep the first order unpaid, so that a constraint can catch the second
 	s.flags = append(s.flags, "-without", without, "-lock-ttl", "4s", "-lease", "15s")
 	slow, proceed := s.startBlocking("inserted")
 	other := s.start()
@@ -141,6 +142,12 @@ func twoClicks(s *stage, without string) int {
 	}
 	<-answered
 	return s.orders()
+}
+
+func humanClicks(s *stage, without string) int {
+	s.flags = append(s.flags, "-without", without)
+	user, _, _ := s.clickTwice()
+	return s.countOrdersOf(user)
 }
 
 func hundredTimes(s *stage, without string) int {

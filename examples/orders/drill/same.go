@@ -112,24 +112,3 @@ func scenario(s *stage) {
 	s.logf("the clicks got %s; a retry returned %s", tally([]response{a, b}), strings.TrimSpace(final.body))
 	s.settled(1, 1)
 }
-
-// doubleClick sends two overlapping requests without a key, and a third after
-// the order is paid. The second must be rejected, and the others must succeed.
-func doubleClick(s *stage) {
-	s.strict()
-	s.stock(42, 5)
-	slow, proceed := s.startBlocking("inserted")
-	other := s.start()
-	answered := s.async(func() response { return s.orderWithRetry(slow, "u1001", "", one) })
-	s.reached(slow)
-	second := s.orderWithRetry(other, "u1001", "", one)
-	proceed()
-	first := <-answered
-	s.settled(1, 1)
-	third := s.orderWithRetry(other, "u1001", "", one)
-	if first.status != 201 || second.status != 429 || third.status != 201 {
-		failf("%d, %d, %d, want 201, 429, 201", first.status, second.status, third.status)
-	}
-	s.logf("first click 201, second click 429, new order after payment 201")
-	s.settled(2, 2)
-}

@@ -74,6 +74,10 @@ func pathOf(line Line) Path {
 		return fmt.Sprint(line[name])
 	}
 	problem, key := text("problem"), text("idempotency")
+	guard := "skipped"
+	if line["keyless"] == true {
+		guard = "admitted"
+	}
 	said := func(layers ...string) Path { return Path{1, layers, text("status")} }
 	switch {
 	case problem == "submitted-twice":
@@ -81,18 +85,15 @@ func pathOf(line Line) Path {
 	case problem == "bad-order":
 		return said("invalid order")
 	case key == "replay":
-		return said("skipped", "replayed")
+		return said(guard, "replayed")
 	case problem == "mismatch":
-		return said("skipped", "body mismatch")
+		return said(guard, "body mismatch")
 	case key == "" && text("lock") == "" && text("unlocked") == "" && problem != "":
-		return said("skipped", strings.ReplaceAll(problem, "-", " "))
+		return said(guard, strings.ReplaceAll(problem, "-", " "))
 	}
-	layers := []string{"first click", "none"}
-	switch {
-	case key != "" && text("attempt") == "0": // the idempotency store was unavailable
-		layers = []string{"skipped", "unavailable"}
-	case key != "":
-		layers = []string{"skipped", "new"}
+	layers := []string{guard, "new"}
+	if text("attempt") == "0" { // the idempotency store was unavailable
+		layers = []string{guard, "unavailable"}
 	}
 	switch {
 	case text("unlocked") != "":

@@ -37,6 +37,9 @@ func orderOf(r *http.Request) *Order {
 	return &Order{}
 }
 
+// hasKey reports whether the client sent an idempotency key. Without one, the key of the request's Run is random.
+func hasKey(r *http.Request) bool { return r.Header.Get("Idempotency-Key") != "" }
+
 // login trusts the X-User header. Replace it with real authentication.
 func login(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -69,6 +72,7 @@ func readOrder(next http.Handler) http.HandlerFunc {
 			p.send(w)
 			return
 		}
+		note(r.Context(), "keyless", !hasKey(r))
 		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body)) // later middleware rereads it
 		next.ServeHTTP(w, r)
 	}

@@ -21,10 +21,10 @@ var errCommitUnknown = errors.New("commit outcome unknown")
 // create handles POST /orders, behind the middleware that New installs.
 func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	ctx, o, run := r.Context(), *orderOf(r), httpguard.RunOf(r.Context())
-	if run != nil {
+	if hasKey(r) {
 		o.Key = run.Key.Value
-		note(ctx, "idempotency", "created", "attempt", run.Attempt)
 	}
+	note(ctx, "idempotency", "created", "attempt", run.Attempt)
 	answer, err := s.order(ctx, o)
 	if err == nil {
 		note(ctx, "order", answer.Header.Get("Location"))
@@ -36,7 +36,7 @@ func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	if !errors.As(err, &p) {
 		p = NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry with the same Idempotency-Key, if you sent one")
 	}
-	if errors.Is(err, errCommitUnknown) && run == nil { // without a key, a retry after payment would create a second order
+	if errors.Is(err, errCommitUnknown) && !hasKey(r) { // without a key, a retry after payment would create a second order
 		p.Detail, p.location = "the order may have been placed; check the Location URL before retrying", answer.Header.Get("Location")
 	}
 	// Keep the idempotency record if the rejection is final (a retry replays it) or the commit's outcome is
@@ -127,7 +127,7 @@ func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer
 	if answer, err = s.Place(ctx, tx, o, lease.Fence()); err != nil {
 		return answer, err
 	}
-	if run := httpguard.RunOf(ctx); s.CompleteTx != nil && run != nil && !run.Degraded {
+	if run := httpguard.RunOf(ctx); s.CompleteTx != nil && !run.Degraded {
 		err = s.CompleteTx(ctx, tx, run.Execution, answer.Result())
 	}
 	if err == nil {

@@ -23,8 +23,9 @@ import (
 )
 
 const (
-	operation   = "orders"         // names POST /orders in idempotency records
-	execTimeout = 30 * time.Second // how long an order may keep renewing its record
+	operation     = "orders"         // names POST /orders in idempotency records
+	execTimeout   = 30 * time.Second // how long an order may keep renewing its record
+	keylessWindow = 3 * time.Second  // how long the same order without a key counts as a second click
 )
 
 // Config holds the dependencies and settings of a [Shop]. All instances must use the same settings.
@@ -90,7 +91,8 @@ func New(c Config) (*Shop, error) {
 		StatusURL:   func(_ *http.Request, k idempotency.Key) string { return "/orders?key=" + url.QueryEscape(k.Value) },
 		RunDegraded: !c.NeedRedis,
 		// Most clients take 202 for success, so outwait an original that crashes at the last moment.
-		Wait: execTimeout + c.Lease + time.Second,
+		Wait:          execTimeout + c.Lease + time.Second,
+		KeylessWindow: keylessWindow,
 	})
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err

@@ -89,3 +89,30 @@ func TestWaitOutlastsRunningOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestKeylessOrderIsReplayedOnlyWithinWindow(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := beforePlace(testConfig(t), func(o Order) error {
+			if o.Key != "" {
+				t.Errorf("Order.Key = %q, want none, so that the index of open orders applies", o.Key)
+			}
+			return nil
+		})
+		for _, click := range []struct {
+			after time.Duration
+			order string
+		}{{0, "o1"}, {150 * time.Millisecond, "o1"}, {2800 * time.Millisecond, "o1"}, {100 * time.Millisecond, "o2"}} {
+			time.Sleep(click.after)
+			wantResponse(t, postOrder(newShop(t, c), "", oneItem), 201, click.order)
+		}
+	})
+}
+
+func TestKeylessUnknownCommitBlocksSecondClick(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newShop(t, failCommits(testConfig(t)))
+		wantResponse(t, postOrder(s, "", oneItem), 503, "check the Location URL")
+		time.Sleep(150 * time.Millisecond)
+		wantResponse(t, postOrder(s, "", oneItem), 202, "#outcome-unknown")
+	})
+}
