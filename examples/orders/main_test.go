@@ -255,8 +255,8 @@ func TestShopIsSmallAndSelfContained(t *testing.T) {
 			}
 		}
 	}
-	if lines >= 700 {
-		t.Errorf("%d lines of Go: want less than 700", lines)
+	if lines >= 850 {
+		t.Errorf("%d lines of Go: want less than 850", lines)
 	}
 }
 

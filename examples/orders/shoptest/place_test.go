@@ -1,4 +1,4 @@
-package shop
+package shoptest
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -27,7 +28,7 @@ func TestLogTellsUncertainReleaseFromLostLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(1)
-				c := beforePlace(testConfig(t), func(Order) error {
+				c := beforePlace(testConfig(t), func(shop.Order) error {
 					test.fault(nodes)
 					return nil
 				})

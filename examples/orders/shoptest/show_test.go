@@ -1,4 +1,4 @@
-package shop
+package shoptest
 
 import (
 	"context"
@@ -8,13 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 const resendAdvice = "again with the same Idempotency-Key"
 
-func getStatus(s *Shop, user, key string) *httptest.ResponseRecorder {
+func getStatus(s *shop.Shop, user, key string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, "/orders?key="+key, nil)
 	r.Header.Set("X-User", user)
 	w := httptest.NewRecorder()
@@ -24,7 +25,7 @@ func getStatus(s *Shop, user, key string) *httptest.ResponseRecorder {
 
 func TestStatusURLReportsStoredRejectionToItsUser(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newShop(t, beforePlace(testConfig(t), func(o Order) error { return NewProblem(409, o.Key, "rejected") }))
+		s := newShop(t, beforePlace(testConfig(t), func(o shop.Order) error { return shop.NewProblem(409, o.Key, "rejected") }))
 		for _, name := range []string{"sold-out", "coupon-used"} {
 			rejection := postOrder(s, name, oneItem)
 			wantResponse(t, getStatus(s, "u1001", name), 409, rejection.Body.String())
@@ -44,7 +45,7 @@ func TestStatusURLSaysToResend(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testConfig(t)
 		s := newShop(t, c)
-		failing := newShop(t, beforePlace(c, func(Order) error { return io.ErrUnexpectedEOF }))
+		failing := newShop(t, beforePlace(c, func(shop.Order) error { return io.ErrUnexpectedEOF }))
 		wantResponse(t, postOrder(failing, "failed", oneItem), 503, "#database-unavailable")
 		wantResponse(t, postOrder(s, "committed-after-query", oneItem), 201, "o1")
 		claimAndCrash(t, s, "crashed")

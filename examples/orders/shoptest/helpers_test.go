@@ -1,4 +1,6 @@
-package shop
+// Package shoptest tests the shop in virtual time. The tests import an internal
+// package, so they cannot be in shop/, which users copy.
+package shoptest
 
 import (
 	"context"
@@ -15,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -26,27 +29,27 @@ const oneItem = `{"productId":42,"quantity":1}`
 
 // testConfig returns a Config that works in virtual time. It numbers its orders
 // o1, o2 and so on, and no constraint catches a duplicate.
-func testConfig(t *testing.T) Config {
+func testConfig(t *testing.T) shop.Config {
 	db := sql.OpenDB(emptyDB{})
 	t.Cleanup(func() { db.Close() })
 	locker := redlocktest.New(t)
 	var placed atomic.Int32
-	return Config{
+	return shop.Config{
 		DB: db, Log: slog.New(slog.DiscardHandler), Lease: 15 * time.Second,
 		Submit: httpguard.Quorum(locker), Locks: locker, Records: memstore.New(nil),
-		Place: func(context.Context, *sql.Tx, Order, fence.Token) (httpguard.Response, error) {
-			return Created(fmt.Sprint("o", placed.Add(1))), nil
+		Place: func(context.Context, *sql.Tx, shop.Order, fence.Token) (httpguard.Response, error) {
+			return shop.Created(fmt.Sprint("o", placed.Add(1))), nil
 		},
-		Pay:     func(context.Context, string, int64) (string, error) { return "", ErrRefused },
-		Checked: func([]Violation, error) {},
+		Pay:     func(context.Context, string, int64) (string, error) { return "", shop.ErrRefused },
+		Checked: func([]shop.Violation, error) {},
 	}
 }
 
 // beforePlace returns a copy of c that calls hook before it places an order. If
 // hook fails, so does the order.
-func beforePlace(c Config, hook func(Order) error) Config {
+func beforePlace(c shop.Config, hook func(shop.Order) error) shop.Config {
 	place := c.Place
-	c.Place = func(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (httpguard.Response, error) {
+	c.Place = func(ctx context.Context, tx *sql.Tx, o shop.Order, token fence.Token) (httpguard.Response, error) {
 		if err := hook(o); err != nil {
 			return httpguard.Response{}, err
 		}
@@ -55,9 +58,9 @@ func beforePlace(c Config, hook func(Order) error) Config {
 	return c
 }
 
-func newShop(t *testing.T, c Config) *Shop {
+func newShop(t *testing.T, c shop.Config) *shop.Shop {
 	t.Helper()
-	s, err := New(c)
+	s, err := shop.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,11 +68,11 @@ func newShop(t *testing.T, c Config) *Shop {
 }
 
 // postOrder sends an order as the user u1001. An empty key omits the header.
-func postOrder(s *Shop, key, body string) *httptest.ResponseRecorder {
+func postOrder(s *shop.Shop, key, body string) *httptest.ResponseRecorder {
 	return postOrderContext(context.Background(), s, key, body)
 }
 
-func postOrderContext(ctx context.Context, s *Shop, key, body string) *httptest.ResponseRecorder {
+func postOrderContext(ctx context.Context, s *shop.Shop, key, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/orders", strings.NewReader(body))
 	r.Header = http.Header{"X-User": {"u1001"}, "Content-Type": {"application/json"}}
 	if key != "" {
@@ -81,12 +84,14 @@ func postOrderContext(ctx context.Context, s *Shop, key, body string) *httptest.
 }
 
 // claimAndCrash leaves the record of an instance that crashed while it ordered oneItem.
-func claimAndCrash(t *testing.T, s *Shop, value string) idempotency.Key {
+func claimAndCrash(t *testing.T, s *shop.Shop, value string) idempotency.Key {
 	t.Helper()
-	var o Order
-	if _, err := o.read([]byte(oneItem)); err != nil {
-		t.Fatal(err)
-	}
+	var o shop.Order
+	scratch := newShop(t, beforePlace(testConfig(t), func(parsed shop.Order) error {
+		o = parsed // for its fingerprint
+		return nil
+	}))
+	postOrder(scratch, value, oneItem)
 	key := idempotency.Key{Operation: "orders", Principal: "u1001", Value: value}
 	_, err := s.Records.Claim(t.Context(), idempotency.ClaimRequest{
 		Key: key, Fingerprint: o.Print, Owner: idempotency.NewToken(), Lease: s.Lease, Retention: 24 * time.Hour,

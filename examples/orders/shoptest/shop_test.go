@@ -1,4 +1,4 @@
-package shop
+package shoptest
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
@@ -20,13 +21,13 @@ func TestDuplicateWaitsForOriginal(t *testing.T) {
 	}{
 		"succeeds":    {nil, 201, "o1"},
 		"fails":       {io.ErrUnexpectedEOF, 201, "o1"},
-		"is rejected": {NewProblem(409, "sold-out", "rejected"), 409, "#sold-out"},
+		"is rejected": {shop.NewProblem(409, "sold-out", "rejected"), 409, "#sold-out"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := testConfig(t)
 				c.Lease = time.Second
-				slow := newShop(t, beforePlace(c, func(Order) error {
+				slow := newShop(t, beforePlace(c, func(shop.Order) error {
 					time.Sleep(9 * time.Second)
 					return test.err
 				}))
@@ -59,7 +60,7 @@ func TestDuplicateGets202AfterWait(t *testing.T) {
 }
 
 // failCommits returns a copy of c whose commits have an unknown outcome.
-func failCommits(c Config) Config {
+func failCommits(c shop.Config) shop.Config {
 	c.CompleteTx = func(context.Context, *sql.Tx, *idempotency.Execution, idempotency.Result) error {
 		return io.ErrUnexpectedEOF
 	}
@@ -77,7 +78,7 @@ func TestPromptRetryResolvesUnknownCommit(t *testing.T) {
 
 func TestWaitOutlastsRunningOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newShop(t, beforePlace(testConfig(t), func(Order) error {
+		s := newShop(t, beforePlace(testConfig(t), func(shop.Order) error {
 			time.Sleep(time.Second)
 			return nil
 		}))
@@ -92,7 +93,7 @@ func TestWaitOutlastsRunningOrder(t *testing.T) {
 
 func TestKeylessOrderIsReplayedOnlyWithinWindow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := beforePlace(testConfig(t), func(o Order) error {
+		c := beforePlace(testConfig(t), func(o shop.Order) error {
 			if o.Key != "" {
 				t.Errorf("Order.Key = %q, want none, so that the index of open orders applies", o.Key)
 			}
