@@ -24,7 +24,9 @@ func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	if hasKey(r) {
 		o.Key = run.Key.Value
 	}
-	note(ctx, "idempotency", "created", "attempt", run.Attempt)
+	if run != nil {
+		note(ctx, "idempotency", "created", "attempt", run.Attempt)
+	}
 	answer, err := s.order(ctx, o)
 	if err == nil {
 		note(ctx, "order", answer.Header.Get("Location"))
@@ -127,7 +129,7 @@ func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer
 	if answer, err = s.Place(ctx, tx, o, lease.Fence()); err != nil {
 		return answer, err
 	}
-	if run := httpguard.RunOf(ctx); s.CompleteTx != nil && !run.Degraded {
+	if run := httpguard.RunOf(ctx); s.CompleteTx != nil && run != nil && !run.Degraded {
 		err = s.CompleteTx(ctx, tx, run.Execution, answer.Result())
 	}
 	if err == nil {
