@@ -79,7 +79,7 @@ func New(c Config) (*Shop, error) {
 	guard, err2 := idempotency.New(c.Records, idempotency.Config{
 		Lease: c.Lease, ExecTimeout: execTimeout, Reconciler: s.reconcile, Trace: c.Trace,
 		StoreTimeout: 250 * time.Millisecond, // an outage delays each request by twice this timeout
-		UnknownRetry: time.Millisecond,       // a retry gets 202 meanwhile, although the orders table has the outcome
+		UnknownRetry: time.Second,            // short, because the orders table can always resolve the outcome
 	})
 	idempotent, err3 := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(r *http.Request) string { return orderOf(r).User },
