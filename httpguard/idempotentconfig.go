@@ -206,6 +206,8 @@ const (
 	// Use it only for clients that are written to poll that URL. Others, such as
 	// stripe-go, retryablehttp, curl and webhook senders, take 202 for success,
 	// even if the operation then fails. [IdempotentConfig.Wait] makes 202 rare.
+	// A duplicate gets 503 instead if its context ends while it waits, and 409 if
+	// it has no key.
 	Accepted
 
 	// Draft07 is an alias for [Draft], named after revision 07 of the IETF

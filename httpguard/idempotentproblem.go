@@ -16,7 +16,12 @@ func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempo
 	var undecided *idempotency.UnknownError
 	switch {
 	case errors.As(err, &running):
-		return i.inProgressProblem(c, i.statusURL(r, c), running.RetryAfter)
+		p := i.inProgressProblem(c, i.statusURL(r, c), running.RetryAfter)
+		waitCutShort := i.Wait > 0 && r.Context().Err() != nil
+		if waitCutShort && p.status == http.StatusAccepted {
+			p.status = http.StatusServiceUnavailable // a shutdown must not look like success
+		}
+		return p
 	case errors.As(err, &undecided):
 		return i.outcomeUnknownProblem(c, i.statusURL(r, c), undecided.RetryAfter)
 	case c.opaque && errors.Is(err, idempotency.ErrMismatch):
@@ -48,9 +53,18 @@ func (i *idempotent) selectStatus(draft, accepted int) int {
 	return draft
 }
 
+// pendingStatus returns the status for a request whose outcome is not known yet. Without a key, a
+// client has nothing to poll, and would take 202 for success.
+func (i *idempotent) pendingStatus(c guardCall) int {
+	if c.keyless {
+		return http.StatusConflict
+	}
+	return i.selectStatus(http.StatusConflict, http.StatusAccepted)
+}
+
 func (i *idempotent) inProgressProblem(c guardCall, location string, after time.Duration) problem {
 	p := problem{
-		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "in-progress", title: "The request is in progress",
+		status: i.pendingStatus(c), name: "in-progress", title: "The request is in progress",
 		detail:     "The original request is still being processed. Retry later with the same key to get its result.",
 		retryAfter: max(after, time.Second), location: location,
 	}
@@ -66,7 +80,7 @@ const checkFirst = "Check the result of the first request before you submit it a
 
 func (i *idempotent) outcomeUnknownProblem(c guardCall, location string, after time.Duration) problem {
 	p := problem{
-		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "outcome-unknown", title: "The outcome is not known yet",
+		status: i.pendingStatus(c), name: "outcome-unknown", title: "The outcome is not known yet",
 		detail: "An earlier attempt may or may not have succeeded. Retry later with the same key. " +
 			"Do not use a new key, because the operation could be executed twice.",
 		retryAfter: max(after, time.Second), location: location,

@@ -215,7 +215,8 @@ func TestKeyCannotNameKeylessRecord(t *testing.T) {
 func TestKeylessProblemsAssumeNoKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newService(t, IdempotentConfig{
-			KeylessWindow: time.Minute, StatusURL: func(*http.Request, idempotency.Key) string { return "/status" },
+			KeylessWindow: time.Minute, Statuses: Accepted,
+			StatusURL: func(*http.Request, idempotency.Key) string { return "/status" },
 		}, idempotency.Config{})
 		want := func(status int, name, retryAfter string) {
 			a := record(s.handler, click())

@@ -71,10 +71,14 @@ func (r *recorder) Header() http.Header {
 // recorded. Informational responses, such as 103 Early Hints, are sent
 // immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
-	switch {
-	case r.bypassed:
+	if r.bypassed {
 		r.w.WriteHeader(status)
-	case r.status != 0:
+		return
+	}
+	if r.status != 0 {
+		return
+	}
+	switch {
 	case status >= 100 && status < 200 && status != http.StatusSwitchingProtocols:
 		applyHeaderDiff(r.w.Header(), r.before, r.header)
 		r.w.WriteHeader(status)
@@ -226,7 +230,9 @@ func (r *recorder) sniffContentType() string {
 	}
 	encoding := r.snapshot.Get("Content-Encoding")
 	outerEncoding := r.implied && encoding == r.before.Get("Content-Encoding")
-	if _, typed := r.snapshot["Content-Type"]; typed || len(first) == 0 || encoding != "" && !outerEncoding {
+	encoded := encoding != "" && !outerEncoding
+	_, typed := r.snapshot["Content-Type"]
+	if typed || encoded || len(first) == 0 {
 		return ""
 	}
 	return http.DetectContentType(first)

@@ -34,7 +34,7 @@ func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 		c.release(ctx)
 		return Result{}, Info{StoreErr: err}, err
 	}
-	if claim.Outcome != Created && claim.Outcome != Takeover {
+	if !claim.grantsOwnership() {
 		return g.answerDuplicate(r.Key, claim)
 	}
 	ex.Attempt, ex.startedAt = claim.Record.Attempt, claim.Record.StartedAt

@@ -136,7 +136,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 		return err
 	}
 	claim, failure := g.claimRecord(ctx, Request{Key: ex.record, Fingerprint: ex.fingerprint}, ex.owner)
-	if failure != nil || claim.Outcome != Created && claim.Outcome != Takeover {
+	if failure != nil || !claim.grantsOwnership() {
 		return err // the record could not be reclaimed
 	}
 	return g.storeUnknown(ctx, ex, reason, pause)

@@ -176,6 +176,8 @@ type Claim struct {
 	Left time.Duration
 }
 
+func (c Claim) grantsOwnership() bool { return c.Outcome == Created || c.Outcome == Takeover }
+
 // A RenewRequest holds the arguments to [Store.Renew].
 type RenewRequest struct {
 	Key       Key           // key of the record

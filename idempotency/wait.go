@@ -84,7 +84,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, c claimer) Cl
 			continue
 		}
 
-		owner := claim.Outcome == Created || claim.Outcome == Takeover
+		owner := claim.grantsOwnership()
 		vanished := g.mayHaveVanished(last, claim, room.polled)
 		next := sighting{claim: claim, sent: sent}
 		switch {

@@ -99,7 +99,7 @@ func New(c Config) (*Shop, error) {
 	}
 	s.guard = guard
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", login(readOrder(once(failInterrupted(idempotent(http.HandlerFunc(s.create)))))))
+	mux.Handle("POST /orders", login(readOrder(once(idempotent(http.HandlerFunc(s.create))))))
 	mux.Handle("POST /orders/{id}/cancel", login(s.cancel))
 	mux.Handle("GET /orders/{id}", login(s.show("order-now", notFound)))
 	mux.Handle("GET /orders", login(s.show("order-now", s.explainMissingOrder)))

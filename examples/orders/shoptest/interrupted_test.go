@@ -16,7 +16,7 @@ func TestInterruptedDuplicateIsToldToRetry(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		w := postOrderContext(ctx, s, "req-001", oneItem)
-		wantResponse(t, w, 503, "#interrupted")
+		wantResponse(t, w, 503, "#in-progress")
 		if !json.Valid(w.Body.Bytes()) || w.Header().Get("Retry-After") != "1" {
 			t.Errorf("got %v %s, want one problem with Retry-After", w.Header(), w.Body)
 		}

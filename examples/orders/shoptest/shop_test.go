@@ -114,6 +114,6 @@ func TestKeylessUnknownCommitBlocksSecondClick(t *testing.T) {
 		s := newShop(t, failCommits(testConfig(t)))
 		wantResponse(t, postOrder(s, "", oneItem), 503, "check the Location URL")
 		time.Sleep(150 * time.Millisecond)
-		wantResponse(t, postOrder(s, "", oneItem), 202, "#outcome-unknown")
+		wantResponse(t, postOrder(s, "", oneItem), 409, "#outcome-unknown")
 	})
 }
