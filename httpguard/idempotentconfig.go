@@ -49,7 +49,9 @@ type IdempotentConfig struct {
 	//
 	// A waiting duplicate holds no database connection, and stops waiting when
 	// its client disconnects. The duplicates of a request in one process share
-	// one poll of the store, 20 times a second.
+	// one poll of the store, 20 times a second. A slow store can prolong the wait.
+	// If the store loses the record without failing a poll, the duplicate runs, as
+	// any retry then would.
 	Wait time.Duration
 
 	// KeylessWindow guards requests without a key, such as double clicks. They
@@ -60,7 +62,8 @@ type IdempotentConfig struct {
 	// least 2 seconds, and Required must be false.
 	//
 	// Do not set it on routes where identical requests are intended, such as "add
-	// one more" or a toggle, or on routes that set a cookie, which replays omit.
+	// one more", a toggle or an edit that restores an earlier value. Do not set it
+	// on routes that set a cookie either, because replays omit cookies.
 	//
 	// A rejection (a 4xx other than 408 and 499) is not stored, unless the handler
 	// passes [Final] to [Run.Means]. After a rejection or a rollback, an identical
@@ -68,8 +71,9 @@ type IdempotentConfig struct {
 	// store rejects identical requests for one window, and calls no Reconciler.
 	//
 	// With a store, the window also replaces [idempotency.Config.Lease], so it
-	// must exceed the longest stall of the process or the store. Instances
-	// recognize each other's requests only if their first Schemes are equal.
+	// must exceed the longest stall of the process or the store. Like any lease, it
+	// is not renewed after ExecTimeout. Instances recognize each other's requests
+	// only if their first Schemes are equal.
 	KeylessWindow time.Duration
 
 	// StrictSyntax accepts only quoted keys, as the IETF draft requires. If

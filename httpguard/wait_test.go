@@ -140,10 +140,12 @@ func TestThousandDuplicatesShareOnePoll(t *testing.T) {
 				s.firstRunEnds(10*time.Second, created)
 				first := s.startPost()
 				var duplicates []<-chan answer
-				for range 1000 {
+				for range 999 {
 					duplicates = append(duplicates, s.startPost())
 				}
 				prepare(s)
+				time.Sleep(5 * time.Second)
+				duplicates = append(duplicates, s.startPost())
 				isOrder(t, <-first, false)
 				s.store.set(noFault, "claim")
 				for _, duplicate := range duplicates {
@@ -221,5 +223,25 @@ func TestClickCanceledDuringClaimDoesNotBlockNext(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		leave()
 		isOrder(t, record(h, click()), true)
+	})
+}
+
+func TestBurstOfDuplicatesSharesItsFirstClaims(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		store := newService(t, forClicks, idempotency.Config{}).store
+		guard := newGuard(t, distantStore{store}, idempotency.Config{Clock: clock.NewSkewed(1)})
+		h := idempotentOn(t, guard, forClicks, slow(time.Second))
+		var burst []<-chan answer
+		for range 1000 {
+			burst = append(burst, startRequest(h, click()))
+		}
+		for _, answered := range burst {
+			if a := <-answered; a.status != http.StatusOK {
+				t.Errorf("got %d %s", a.status, a.body)
+			}
+		}
+		if calls := store.totalCalls(); calls > 50 {
+			t.Errorf("got %d store calls in a second, want at most 50", calls)
+		}
 	})
 }

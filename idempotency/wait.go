@@ -15,6 +15,9 @@ const (
 	// failedPollInterval follows a claim that failed, which takes up to four calls.
 	failedPollInterval = 4 * pollInterval
 
+	// burstPatience is how long a new call waits for the claim of an identical call.
+	burstPatience = 250 * time.Millisecond
+
 	// claimGrace is how long a claim may continue after its caller has given up. A canceled claim
 	// can reach the store after the call that abandons it, and then blocks the key. Browsers
 	// cancel the first request of every double click.
@@ -29,8 +32,7 @@ func (g *Guard) withWait(d time.Duration) *Guard {
 }
 
 // claimOrWait claims the key of r. If another execution is running, it waits up to g.wait for a
-// different outcome. It returns an error only if it has not seen such an execution, so a known
-// duplicate never runs degraded.
+// different outcome. It keeps waiting if the store fails, so a known duplicate never runs degraded.
 func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, error) {
 	if g.wait == 0 {
 		if g.keyless {
@@ -38,41 +40,76 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 		}
 		return c.claim(ctx)
 	}
-	arrived := g.config.Clock.Now()
-	id := roomID{r.Key, r.Fingerprint}
-	room := g.rooms.joinRecent(id, arrived)
-	if room == nil {
-		claim, err := claimWithGrace(ctx, c)
-		if err != nil || claim.Outcome != InProgress {
+	waiting, cancel := context.WithTimeout(ctx, g.wait)
+	defer cancel()
+	id := roomID{key: r.Key}
+	if g.txStore == nil { // a transaction hides its fingerprint until it commits
+		id.fingerprint = r.Fingerprint
+	}
+	for {
+		room, claim, err := g.claimOrJoin(ctx, id, r, c)
+		if room == nil {
 			return claim, err
 		}
-		room = g.rooms.join(id, sighting{claim: claim, sent: arrived})
+		seen := g.waitInRoom(ctx, waiting, room, r, c)
+		if seen.claim.Outcome == InProgress || seen.fingerprint == r.Fingerprint {
+			return seen.claim, nil
+		}
 	}
-	defer g.rooms.leave(room)
+}
 
-	waiting, cancel := context.WithTimeout(ctx, g.wait-g.config.Clock.Now().Lower(arrived))
-	defer cancel()
+// claimOrJoin joins the room for id if an execution is running. Otherwise it returns the result of
+// the caller's own claim.
+func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
+	// A burst needs only two claims: one starts the execution, and the next opens the room.
+	for range 2 {
+		ahead := g.rooms.startClaim(id)
+		if ahead == nil {
+			defer g.rooms.endClaim(id)
+			break
+		}
+		brief, cancel := context.WithTimeout(ctx, burstPatience)
+		select {
+		case <-ahead:
+		case <-brief.Done():
+		}
+		cancel()
+	}
+	if room := g.rooms.joinOpen(id); room != nil {
+		return room, Claim{}, nil
+	}
+	sent := g.config.Clock.Now()
+	claim, err := claimWithGrace(ctx, c)
+	if err != nil || claim.Outcome != InProgress {
+		return nil, claim, err
+	}
+	return g.rooms.join(id, sighting{claim: claim, fingerprint: r.Fingerprint, sent: sent}), Claim{}, nil
+}
+
+// waitInRoom waits until the caller owns the key, room is settled or waiting is done. It then
+// leaves the room.
+func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) sighting {
+	defer g.rooms.leave(room)
 	select {
 	case room.turn <- struct{}{}:
 		defer func() { <-room.turn }()
-		return g.poll(ctx, waiting, room, c), nil
+		return g.poll(ctx, waiting, room, r, c)
 	case <-room.settled:
 	case <-waiting.Done():
 	}
-	return room.latest().claim, nil
+	return room.latest()
 }
 
-// poll claims the key on behalf of room until the caller owns it, the room is settled or waiting is
-// done. The caller must hold room.turn.
-func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, c claimer) Claim {
+// poll implements waitInRoom for the member that holds room.turn.
+func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) sighting {
 	for {
 		last := room.latest()
 		if last.claim.Outcome != InProgress {
-			return last.claim
+			return last
 		}
 		pause := last.pause() - g.config.Clock.Now().Lower(room.polled)
 		if clock.Sleep(waiting, g.config.Clock, pause) != nil {
-			return last.claim
+			return last
 		}
 		sent := g.config.Clock.Now()
 		claim, err := claimWithGrace(waiting, c)
@@ -86,7 +123,8 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, c claimer) Cl
 
 		owner := claim.grantsOwnership()
 		vanished := g.mayHaveVanished(last, claim, room.polled)
-		next := sighting{claim: claim, sent: sent}
+		own := sighting{claim: claim, fingerprint: r.Fingerprint, sent: sent}
+		next := own
 		switch {
 		case vanished:
 			next.claim = vanishedClaim(last.claim)
@@ -98,7 +136,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, c claimer) Cl
 			continue
 		}
 		if !vanished && ctx.Err() == nil {
-			return claim
+			return own
 		}
 		c.release(ctx)
 	}
@@ -111,48 +149,4 @@ func claimWithGrace(ctx context.Context, c claimer) (Claim, error) {
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(claimGrace, cancel) })
 	defer stop()
 	return c.claim(graced)
-}
-
-// A sighting is what a claim showed about the execution that duplicates wait for.
-type sighting struct {
-	claim       Claim
-	sent        clock.Instant // just before the claim was sent
-	interrupted bool          // a later claim failed
-}
-
-// pause returns the time to leave between two claims.
-func (s sighting) pause() time.Duration {
-	if s.interrupted {
-		return failedPollInterval
-	}
-	return pollInterval
-}
-
-// mayHaveVanished reports whether the record in last is gone, according to a claim that was
-// answered at now, and may have expired or been lost. Only a record that its owner removed proves
-// that the execution had no effect.
-func (g *Guard) mayHaveVanished(last sighting, claim Claim, now clock.Instant) bool {
-	before, after := last.claim.Record, claim.Record
-	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
-	recreated := !after.StartedAt.Equal(before.StartedAt)
-	unreconciled := g.keyless && after.Attempt != before.Attempt
-	replaced := unfinished && (recreated || unreconciled)
-	if claim.Outcome != Created && !replaced {
-		return false
-	}
-
-	lifetime := g.config.Retention - leaseMargin(g.config.Retention)
-	if g.txStore != nil { // a record is lost only together with its effects
-		return now.Upper(last.sent) >= lifetime
-	}
-	sinceRenewal := g.config.Lease - last.claim.Left + now.Upper(last.sent)
-	return last.interrupted || sinceRenewal >= lifetime
-}
-
-// vanishedClaim returns the answer for the duplicates of an execution whose record has vanished.
-func vanishedClaim(last Claim) Claim {
-	last.Outcome = Undecided
-	last.Left = minRetryAfter
-	last.Record.Reason = "the record expired or was lost while a duplicate waited"
-	return last
 }

@@ -3,16 +3,12 @@ package idempotency
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// recentSighting is how long a sighting spares a new duplicate its own claim.
-const recentSighting = time.Second
-
-// A roomID identifies the calls to which a store gives the same answer.
+// A roomID identifies the calls to which a store gives the same answer while an execution runs.
 type roomID struct {
 	key         Key
 	fingerprint fingerprint.Print
@@ -28,7 +24,7 @@ type waitRoom struct {
 	polled clock.Instant // when the latest claim ended; guarded by turn
 
 	seen    atomic.Pointer[sighting]
-	settled chan struct{} // closed once seen holds the answer for every member
+	settled chan struct{} // closed once seen shows no running execution
 }
 
 func (r *waitRoom) latest() sighting { return *r.seen.Load() }
@@ -37,15 +33,31 @@ func (r *waitRoom) latest() sighting { return *r.seen.Load() }
 type waitRooms struct {
 	mu   sync.Mutex // guards open
 	open map[roomID]*waitRoom
+
+	claims sync.Map // from roomID to a channel that endClaim closes
 }
 
-// joinRecent joins the room for id if it has recently seen the execution run. Otherwise it returns
-// nil.
-func (w *waitRooms) joinRecent(id roomID, now clock.Instant) *waitRoom {
+// startClaim announces a claim that may open the room for id, and returns nil. The caller must then
+// call endClaim. If another such claim is in flight, it returns a channel that is closed at its end.
+func (w *waitRooms) startClaim(id roomID) <-chan struct{} {
+	ended, loaded := w.claims.LoadOrStore(id, make(chan struct{}))
+	if !loaded {
+		return nil
+	}
+	return ended.(chan struct{})
+}
+
+func (w *waitRooms) endClaim(id roomID) {
+	ended, _ := w.claims.LoadAndDelete(id)
+	close(ended.(chan struct{}))
+}
+
+// joinOpen joins the room for id, or returns nil if there is none.
+func (w *waitRooms) joinOpen(id roomID) *waitRoom {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	room := w.open[id]
-	if room == nil || now.Upper(room.latest().sent) > recentSighting {
+	if room == nil {
 		return nil
 	}
 	room.members++

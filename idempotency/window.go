@@ -4,11 +4,9 @@ import (
 	"crypto/rand"
 	"strings"
 	"time"
-)
 
-// keylessPrefix starts the Key.Value of the record of a request that has no key. A client cannot
-// send it, because a key in an HTTP header is printable.
-const keylessPrefix = "\x1fkeyless-"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
 
 // withWindow returns a view of g for requests without a key, whose Key.Value is a digest of their
 // content. No store can shorten a retention, so a record never has more than window left. It
@@ -29,7 +27,7 @@ func (g *Guard) withWindow(window time.Duration) *Guard {
 // recordKey returns the key of the record for a request with key k.
 func (g *Guard) recordKey(k Key) Key {
 	if g.keyless {
-		k.Value = keylessPrefix + k.Value
+		k.Value = guardaccess.KeylessPrefix + k.Value
 	}
 	return k
 }
@@ -44,4 +42,4 @@ func (g *Guard) executionKey(record Key) Key {
 }
 
 // isKeyless reports whether r is the record of a request without a key.
-func (r Record) isKeyless() bool { return strings.HasPrefix(r.Key.Value, keylessPrefix) }
+func (r Record) isKeyless() bool { return strings.HasPrefix(r.Key.Value, guardaccess.KeylessPrefix) }

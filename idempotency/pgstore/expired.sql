@@ -5,6 +5,6 @@
 -- index condition. ARRAY forces primary key lookups; without it, a generic plan
 -- would join against the whole table.
 DELETE FROM {table} WHERE key = ANY (ARRAY(
-	SELECT key FROM {table} WHERE expires_at <= (SELECT clock_timestamp())
+	SELECT key FROM {table} WHERE expires_at <= (SELECT clock_timestamp()) AND {unneeded}
 	ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED
 ))

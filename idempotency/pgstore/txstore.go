@@ -5,9 +5,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // A txStore implements guardaccess.TxStore and [idempotency.Resolver]. It sends every statement
@@ -85,10 +87,13 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	})
 }
 
-func (s *txStore) DeleteExpired(ctx context.Context, limit int) (int, error) {
+// keylessMark occurs in the stored key of every request that has no key of its own.
+var keylessMark = strings.TrimPrefix(idempotency.Key{Value: guardaccess.KeylessPrefix}.String(), ":")
+
+func (s *txStore) DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.expired, limit)
+		n, err = tx.exec(ctx, s.stmts.expired, limit, keylessMark, micros(overtime))
 		return err
 	})
 	return int(n), err

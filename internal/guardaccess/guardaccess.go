@@ -11,6 +11,10 @@ var Internals any
 // StepExpire is the idempotency.CallEvent.Step of a call that deletes expired records.
 const StepExpire = "expire"
 
+// KeylessPrefix starts the Key.Value of the record of a request that has no key. A client cannot
+// send it, because a key in an HTTP header is printable.
+const KeylessPrefix = "\x1fkeyless-"
+
 type noReconcilerKey struct{}
 
 // WithoutReconciler marks the context of a trace event about an unknown outcome that the Guard

@@ -23,8 +23,9 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Get reads a committed record.
 	Get(ctx context.Context, k Key) (Record, error)
 
-	// DeleteExpired deletes up to limit expired records and returns their number.
-	DeleteExpired(ctx context.Context, limit int) (int, error)
+	// DeleteExpired deletes up to limit expired records and returns their number. It keeps the
+	// record of a request without a key for overtime after its expiry.
+	DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error)
 }
 
 // A Tx is the open transaction of one execution. The Guard calls exactly one of Commit, Reject

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -72,10 +73,8 @@ func TestTxGuardReplaysRecordThatExpiredDuringWait(t *testing.T) {
 		t.Skip("slow")
 	}
 	s := newShop(t, directDrivers[0])
-	trace, polling := signalPolling(2)
+	trace, polling := signalPolling(1)
 	owner, waiter := s.guard(t, 1, pgstore.TxConfig{}), s.guard(t, 1, pgstore.TxConfig{Trace: trace})
-	must(t, s.warmUp(t.Context(), owner)) // so that neither deletes the record
-	must(t, s.warmUp(t.Context(), waiter))
 	_, err := s.db.Exec(`
 		CREATE FUNCTION expire() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.expires_at = clock_timestamp(); RETURN NEW; END';
 		CREATE TRIGGER expire BEFORE UPDATE ON idempotency_record FOR EACH ROW EXECUTE FUNCTION expire()`)
@@ -92,6 +91,54 @@ func TestTxGuardReplaysRecordThatExpiredDuringWait(t *testing.T) {
 	wantResponse(t, first, 201, "")
 	wantResponse(t, <-duplicate, 201, "")
 	s.wantOrders(t, "", 1)
+}
+
+func TestTxGuardDeletesKeylessRecordOnlyAfterOvertime(t *testing.T) {
+	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
+		wantResponse(t, post(protect(t, s.guard(t, 1, pgstore.TxConfig{}), forClicks, s.createOrder), ""), 201, "")
+		for _, c := range []struct {
+			expired string
+			kept    bool
+		}{{"1 second", true}, {"61 seconds", false}} {
+			_, err := s.db.Exec("UPDATE idempotency_record SET expires_at = now() - $1::text::interval", c.expired)
+			must(t, err)
+			must(t, s.warmUp(t.Context(), s.guard(t, 1, pgstore.TxConfig{})))
+			kept := queryInt(t, s.db, "SELECT count(*) FROM idempotency_record WHERE expires_at < now()") > 0
+			if kept != c.kept {
+				t.Errorf("%s after its expiry, the record is kept: %t", c.expired, kept)
+			}
+		}
+	})
+}
+
+func TestTxGuardComparesEachWaitingRequest(t *testing.T) {
+	s := newShop(t, directDrivers[0])
+	for _, queries := range [][]string{{"", "other"}, {"other", ""}} {
+		key := "key-" + queries[0]
+		polls := make(chan struct{})
+		waiter := protect(t, s.guard(t, 1, pgstore.TxConfig{Trace: &idempotency.Trace{Called: func(idempotency.CallEvent) {
+			select {
+			case polls <- struct{}{}:
+			default:
+			}
+		}}}), forClicks, s.createOrder)
+		var waiting sync.WaitGroup
+		post(protect(t, s.guard(t, 1, pgstore.TxConfig{}), forClicks, func(w http.ResponseWriter, r *http.Request) {
+			for _, query := range queries {
+				waiting.Go(func() {
+					w, r := httptest.NewRecorder(), newPost(key)
+					r.URL.RawQuery = query
+					waiter.ServeHTTP(w, r)
+					wantResponse(t, w, map[string]int{"": 201, "other": 422}[query], "")
+				})
+				<-polls
+				<-polls
+			}
+			s.createOrder(w, r)
+		}), key)
+		waiting.Wait()
+		s.wantOrders(t, key, 1)
+	}
 }
 
 func TestCompleteTxKeepsKeylessRecordForOneWindow(t *testing.T) {
