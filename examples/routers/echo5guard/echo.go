@@ -1,0 +1,69 @@
+// Package echo5guard is a recipe for using httpguard with Echo 5. Copy this file into your service.
+package echo5guard
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/labstack/echo/v5"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+type contextKey struct{}
+
+// Idempotent returns [httpguard.Idempotent] as Echo middleware, with user in place of cfg.Principal.
+// Install it after Recover, Gzip and authentication, and before middleware that translates errors.
+//
+// It renders a handler's error inside the guard, and then returns the error for loggers. A custom
+// HTTPErrorHandler must therefore do nothing if the response is committed, as the default one does.
+func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user func(*echo.Context) string) (echo.MiddlewareFunc, error) {
+	cfg.Principal = func(r *http.Request) string {
+		return user(r.Context().Value(contextKey{}).(*echo.Context))
+	}
+	protect, err := httpguard.Idempotent(guard, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return func(next echo.HandlerFunc) echo.HandlerFunc {
+		return func(c *echo.Context) (err error) {
+			handler := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				err = runHandler(c, next, w, r)
+			}))
+			ctx := context.WithValue(c.Request().Context(), contextKey{}, c)
+			handler.ServeHTTP(c.Response(), c.Request().WithContext(ctx))
+			return err
+		}
+	}, nil
+}
+
+// runHandler calls next with the guard's writer and request, and completes its response.
+func runHandler(c *echo.Context, next echo.HandlerFunc, w http.ResponseWriter, r *http.Request) error {
+	defer restoreRequest(c, c.Request())
+	c.SetRequest(r)
+	if httpguard.RunOf(r.Context()) == nil {
+		return next(c)
+	}
+	defer c.SetResponse(c.Response())
+	response := echo.NewResponse(w, c.Logger())
+	response.Status = http.StatusOK // Echo starts each request with this status
+	c.SetResponse(response)
+	if err := next(c); err != nil {
+		c.Echo().HTTPErrorHandler(c, err)
+		return err
+	}
+	// A handler that was canceled may have given up, so its silence is not a success.
+	if !response.Committed && r.Context().Err() == nil {
+		response.WriteHeader(http.StatusOK)
+	}
+	return nil
+}
+
+// restoreRequest puts original back, and removes the uploads of its copy, which net/http cannot see.
+func restoreRequest(c *echo.Context, original *http.Request) {
+	if form := c.Request().MultipartForm; form != nil && form != original.MultipartForm {
+		form.RemoveAll()
+	}
+	c.SetRequest(original)
+}

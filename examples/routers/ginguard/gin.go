@@ -1,0 +1,130 @@
+// Package ginguard is a recipe for using httpguard with Gin. Copy this file into your service.
+package ginguard
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+type contextKey struct{}
+
+// Idempotent returns [httpguard.Idempotent] as Gin middleware, with user in place of cfg.Principal.
+// Install it after Recovery, compression and authentication, and before middleware that renders
+// c.Errors. Handlers find the guard's context in c.Request.Context().
+func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user func(*gin.Context) string) (gin.HandlerFunc, error) {
+	cfg.Principal = func(r *http.Request) string {
+		return user(r.Context().Value(contextKey{}).(*gin.Context))
+	}
+	protect, err := httpguard.Idempotent(guard, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return func(c *gin.Context) {
+		var ran, answered bool
+		handler := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			ran = true
+			answered = runHandlers(c, w, r)
+		}))
+		ctx := context.WithValue(c.Request.Context(), contextKey{}, c)
+		handler.ServeHTTP(c.Writer, c.Request.WithContext(ctx))
+		if !ran {
+			c.Abort() // Gin would otherwise run the handlers after a replay or a problem
+		}
+		if !ran || answered {
+			c.Writer.WriteHeaderNow() // outer middleware must not change the status of an empty response
+		}
+	}, nil
+}
+
+// runHandlers runs the rest of the chain with the guard's writer and request. It reports whether
+// the guard received a response.
+func runHandlers(c *gin.Context, w http.ResponseWriter, r *http.Request) bool {
+	defer restoreRequest(c, c.Request)
+	c.Request = r
+	if httpguard.RunOf(r.Context()) == nil {
+		c.Next()
+		return false
+	}
+	outer := c.Writer
+	inner := &writer{ResponseWriter: outer, guard: w, size: -1}
+	// Recovery sets no status if it takes a panic for a broken connection, so Gin would send 200.
+	fallback := http.StatusInternalServerError
+	defer func() {
+		c.Writer = outer
+		outer.WriteHeader(fallback) // Gin sends this only if nothing replaces it
+	}()
+	c.Writer = inner
+	earlierErrors := len(c.Errors)
+	c.Next()
+	fallback = inner.Status()
+
+	unrenderedError := len(c.Errors) > earlierErrors && inner.Status() < http.StatusBadRequest
+	gaveUp := inner.status == 0 && r.Context().Err() != nil
+	if !unrenderedError && !gaveUp {
+		inner.WriteHeaderNow()
+	}
+	return inner.Written()
+}
+
+// restoreRequest puts original back, and removes the uploads of its copy, which net/http cannot see.
+func restoreRequest(c *gin.Context, original *http.Request) {
+	if form := c.Request.MultipartForm; form != nil && form != original.MultipartForm {
+		form.RemoveAll()
+	}
+	c.Request = original
+}
+
+// A writer is a gin.ResponseWriter that writes to the guard. Like Gin's own, it holds back the
+// status until the first write.
+type writer struct {
+	gin.ResponseWriter // supplies CloseNotify, Pusher and the default status
+
+	guard  http.ResponseWriter
+	status int // zero until a handler chooses one
+	size   int // -1 until the status is written
+}
+
+func (w *writer) Header() http.Header         { return w.guard.Header() }
+func (w *writer) Unwrap() http.ResponseWriter { return w.guard }
+func (w *writer) Status() int                 { return cmp.Or(w.status, w.ResponseWriter.Status()) }
+func (w *writer) Size() int                   { return w.size }
+func (w *writer) Written() bool               { return w.size >= 0 }
+
+func (w *writer) WriteHeader(status int) {
+	if status > 0 && !w.Written() { // c.Redirect passes -1
+		w.status = status
+	}
+}
+
+func (w *writer) WriteHeaderNow() {
+	if !w.Written() {
+		w.size = 0
+		w.guard.WriteHeader(w.Status())
+	}
+}
+
+func (w *writer) Write(p []byte) (int, error) {
+	w.WriteHeaderNow()
+	n, err := w.guard.Write(p)
+	w.size += n
+	return n, err
+}
+
+func (w *writer) WriteString(s string) (int, error) { return w.Write([]byte(s)) }
+
+func (w *writer) Flush() {
+	w.WriteHeaderNow()
+	http.NewResponseController(w.guard).Flush()
+}
+
+func (w *writer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	return nil, nil, http.ErrNotSupported
+}
