@@ -181,6 +181,9 @@ func (r *recorder) isSilent() bool { return !r.answered && r.flushed < 0 }
 // answer to whoever recovers. Routers write that answer to the recorder.
 func (r *recorder) abort() {
 	r.bypassed = true
+	if r.neverStream { // the transaction is rolled back
+		retractSuccess(r.w)
+	}
 	discarded := r.answered && !r.sent
 	if discarded && writesErrorsLate(r.w) {
 		// The router takes the response for sent. If it adds nothing, the client gets 200.

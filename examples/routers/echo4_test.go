@@ -112,3 +112,17 @@ func TestEcho4WrapMiddlewareReportsPanic(t *testing.T) {
 		})
 	}
 }
+
+func TestEcho4WrapMiddlewareKeepsFailuresBehindGzip(t *testing.T) {
+	for _, a := range []answer[echo.HandlerFunc]{
+		{"HTTPError", 402, func(echo.Context) error { return echo.NewHTTPError(402, "card declined") }},
+		{"panic after writing", 500, func(c echo.Context) error {
+			c.String(201, "order")
+			panic(errDeclined)
+		}},
+	} {
+		forEachGuard(t, a.name, func(t *testing.T, s *service) {
+			checkNotStored(t, s, newEcho4With(s, a.handler, middleware.Gzip(), echo.WrapMiddleware(s.middleware())), a.status)
+		})
+	}
+}

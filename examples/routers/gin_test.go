@@ -153,3 +153,15 @@ func TestGinAdapterThatKeepsWriterStoresNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestGinAdapterThatKeepsWriterRetractsSuccessAfterPanic(t *testing.T) {
+	s := newTxService(t)
+	router := newGinWith(s, func(c *gin.Context) {
+		c.JSON(201, "order")
+		panic(errDeclined)
+	}, keepGinWriter(s))
+	if got := send(t, router, newOrder(s.key, "{}")); got.succeeded() {
+		t.Errorf("got %+v after a rollback", got)
+	}
+	s.checkEffects(1, 0)
+}
