@@ -143,7 +143,13 @@ func TestRecipesDoNotConfirmCanceledHandler(t *testing.T) {
 	for name, newRouter := range routers {
 		t.Run(name, func(t *testing.T) {
 			s := newMemoryService(t, idempotency.Config{ExecTimeout: time.Millisecond})
-			router := newRouter(s, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+			router := newRouter(s, func(_ http.ResponseWriter, r *http.Request) {
+				if httpguard.RunOf(r.Context()) == nil {
+					t.Error("the handler ran outside the guard")
+					return
+				}
+				<-r.Context().Done()
+			})
 			// On a busy machine, the time can run out before the handler starts.
 			for s.runs.Load() == 0 {
 				s.key += "+"
