@@ -37,7 +37,7 @@ func newChi(s *service, h http.HandlerFunc) http.Handler {
 	router.Use(middleware.RequestLogger(chiLogger{s}), middleware.Recoverer, middleware.Compress(1), authenticate)
 	if s.guard != nil {
 		user := func(r *http.Request) string { return userOf(r.Context()) }
-		router.Use(must(chiguard.Idempotent(s.guard, httpguard.IdempotentConfig{Principal: user}))...)
+		router.Use(must(chiguard.Idempotent(s.guard, httpguard.IdempotentConfig{Principal: user, KeylessWindow: s.window}))...)
 	}
 	router.HandleFunc("/{resource:orders}", func(w http.ResponseWriter, r *http.Request) {
 		s.purchase(r.Context())

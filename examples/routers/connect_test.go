@@ -232,3 +232,21 @@ func TestMiddlewareReplaysConnectToClientWithoutGzip(t *testing.T) {
 		}
 	}
 }
+
+func TestTransactionalGuardCommitsNoStream(t *testing.T) {
+	const stream = "application/connect+json"
+	for requestType, runs := range map[string]int64{stream: 0, "application/json": 1} {
+		s := newTxService(t)
+		r := newOrder(s.key, "{}")
+		r.Header.Set("Content-Type", requestType)
+		got := send(t, s.middleware()(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			s.purchase(r.Context())
+			w.Header().Set("Content-Type", stream)
+			w.WriteHeader(200)
+		})), r)
+		if got.status != 500 {
+			t.Errorf("%s: got %+v, want 500", requestType, got)
+		}
+		s.checkEffects(runs, 0)
+	}
+}

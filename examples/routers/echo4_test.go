@@ -17,7 +17,7 @@ func newEcho4(s *service, h echo.HandlerFunc) http.Handler {
 		return newEcho4With(s, h)
 	}
 	user := func(c echo.Context) string { return c.Get("user").(string) }
-	return newEcho4With(s, h, must(echo4guard.Idempotent(s.guard, httpguard.IdempotentConfig{}, user)))
+	return newEcho4With(s, h, must(echo4guard.Idempotent(s.guard, httpguard.IdempotentConfig{KeylessWindow: s.window}, user)))
 }
 
 func newEcho4With(s *service, h echo.HandlerFunc, adapter ...echo.MiddlewareFunc) *echo.Echo {

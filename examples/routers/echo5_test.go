@@ -17,7 +17,7 @@ func newEcho5(s *service, h echo.HandlerFunc) http.Handler {
 		return newEcho5With(s, h)
 	}
 	user := func(c *echo.Context) string { return c.Get("user").(string) }
-	return newEcho5With(s, h, must(echo5guard.Idempotent(s.guard, httpguard.IdempotentConfig{}, user)))
+	return newEcho5With(s, h, must(echo5guard.Idempotent(s.guard, httpguard.IdempotentConfig{KeylessWindow: s.window}, user)))
 }
 
 func newEcho5With(s *service, h echo.HandlerFunc, adapter ...echo.MiddlewareFunc) *echo.Echo {

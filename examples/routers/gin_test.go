@@ -17,7 +17,7 @@ func ginRecipe(s *service) gin.HandlerFunc {
 		return (*gin.Context).Next
 	}
 	user := func(c *gin.Context) string { return c.GetString("user") }
-	return must(ginguard.Idempotent(s.guard, httpguard.IdempotentConfig{}, user))
+	return must(ginguard.Idempotent(s.guard, httpguard.IdempotentConfig{KeylessWindow: s.window}, user))
 }
 
 // keepGinWriter is a faulty adapter: its handlers write past the guard.

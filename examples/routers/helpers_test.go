@@ -66,6 +66,7 @@ type service struct {
 	guard  *idempotency.Guard // nil if the service is unguarded
 	store  *memstore.Store    // nil if the guard is transactional
 	db     *sql.DB            // nil unless the guard is transactional
+	window time.Duration      // the KeylessWindow of the recipes
 	runs   atomic.Int64
 	logged atomic.Value // the latest logEntry
 }

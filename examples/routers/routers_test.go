@@ -254,3 +254,20 @@ func TestRecipesRemoveUploads(t *testing.T) {
 		}
 	}
 }
+
+func TestRecipesReplaySecondClick(t *testing.T) {
+	for name, newRouter := range routers {
+		forEachGuard(t, name, func(t *testing.T, s *service) {
+			s.window = time.Hour
+			router := newRouter(s, answerWith(201))
+			for _, replayed := range []bool{false, true} {
+				r := newOrder("", `"`+s.key+`"`)
+				r.Header.Del("Idempotency-Key")
+				if got := send(t, router, r); got.status != 201 || got.replayed != replayed {
+					t.Errorf("got %+v, want 201 with replayed=%t", got, replayed)
+				}
+			}
+			s.checkEffects(1, 1)
+		})
+	}
+}
