@@ -16,11 +16,16 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 	}
 	i.decline(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasWindow := i.windowGuard != nil && RunOf(r.Context()) == nil
+		if !hasWindow && !i.transactional {
+			next.ServeHTTP(w, r)
+			return
+		}
+		principal := i.Principal(r)
 		switch {
-		case hasWindow && i.Principal(r) != "":
-			i.serveInWindow(w, r, next)
+		case hasWindow && principal != "":
+			i.serveInWindow(w, r, principal, next)
 		case i.transactional:
-			i.runUnrecorded(w, r, next)
+			i.runUnrecorded(w, r, principal, next)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -28,8 +33,7 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 }
 
 // serveInWindow guards a request that is identified by its content.
-func (i *idempotent) serveInWindow(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	principal := i.Principal(r)
+func (i *idempotent) serveInWindow(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	body, r, err := bufferBody(w, r, i.MaxBody)
 	if err != nil {
 		bodyProblem(r, err).write(w, r, i.DocsURL)

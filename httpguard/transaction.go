@@ -32,9 +32,8 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 }
 
 // runUnrecorded runs next in a transaction without a record.
-func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	c := guardCall{guard: i.guard, keyless: true}
-	principal := shortenKeyPart(i.Principal(r))
 	_, r, err := bufferBody(w, r, i.MaxBody) // a slow client must not hold a connection
 	if err != nil {
 		bodyProblem(r, err).write(w, r, i.DocsURL)
@@ -42,7 +41,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, next 
 	}
 	defer removeUploads(r, r.MultipartForm)
 	rec := newTxRecorder(w, i.MaxResponse)
-	info, err := guardInternals.DoUnrecorded(r.Context(), c.guard, shortenKeyPart(i.Operation(r)), principal,
+	info, err := guardInternals.DoUnrecorded(r.Context(), c.guard, shortenKeyPart(i.Operation(r)), shortenKeyPart(principal),
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		})
