@@ -1,0 +1,234 @@
+package protocol
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A markerReading is what a new connection has found on a node. The client's times are
+// relative to Electorate.born.
+type markerReading struct {
+	peer   node.Peer
+	marker marker
+	age    time.Duration // of the marker, by the node's clock; negative if that was set back
+	wait   time.Duration // a full quarantine: the longer of this client's and the writer's
+
+	// sent and received include suspends, so they can be compared with the node's clock.
+	sent, received time.Duration
+	// at is received without suspends. Quarantines are timed on that clock.
+	at time.Duration
+	// clockLead is how far peer.Time is ahead of the client's wall clock.
+	clockLead time.Duration
+}
+
+// writtenAt returns the time on the node's clock at which the marker was written.
+// peer.Time precedes the reading of the age, so the result can be early by the duration of
+// the handshake. If the node does not report its clock, the result is the zero Time, which
+// fails the checks of canCountAge as a clock that is centuries behind would.
+func (r markerReading) writtenAt() time.Time {
+	if r.peer.Time.IsZero() {
+		return time.Time{}
+	}
+	return r.peer.Time.Add(-r.age)
+}
+
+// AcceptMarker records the marker that a new connection has found on node i, whose server
+// is p, and quarantines the node if it may have lost keys. It never shortens a quarantine.
+//
+// [Electorate.PlanMarker] must have accepted found, which was read between probe and now.
+// replaced is the marker that the connection read first, before it wrote any. It only
+// helps to name the cause.
+func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, probe Probe, now clock.Instant) {
+	m, _ := parseMarker(found.Value)
+	r := markerReading{
+		peer:      p,
+		marker:    m,
+		age:       markerAge(m.id, found.TTL),
+		wait:      max(e.need, m.wait),
+		sent:      probe.sent,
+		at:        now.Lower(e.born),
+		received:  now.Steady(e.born),
+		clockLead: p.Time.Sub(now.Wall()),
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	n := &e.nodes[i]
+	n.otherMaxTTL = e.rules.OtherMaxTTL(found)
+	switch n.marker.id {
+	case 0:
+		e.acceptFirstMarker(n, r, replaced)
+	case m.id:
+		e.acceptSameMarker(n, r)
+	default:
+		e.acceptChangedMarker(n, r)
+	}
+	n.marker.confirm(r.received)
+}
+
+// newWatch returns a markerWatch whose only reading is r.
+func (e *Electorate) newWatch(r markerReading) markerWatch {
+	return markerWatch{
+		id:       r.marker.id,
+		run:      r.peer.RunID,
+		age:      r.age,
+		base:     r.age - e.rules.fastest(r.sent),
+		lastSent: r.sent,
+		written:  r.writtenAt(),
+	}
+}
+
+// acceptFirstMarker handles the client's first contact with n. The quarantine runs from
+// the writing of the marker, so it may be over already. e.mu must be held.
+func (e *Electorate) acceptFirstMarker(n *member, r markerReading, replaced node.Marker) {
+	n.marker = e.newWatch(r)
+	p := r.peer
+	if !p.Time.IsZero() && r.clockLead > firstClockTolerance {
+		// The node's clock may have jumped just now, which expires locks and ages the marker.
+		what := fmt.Sprintf("was %v ahead of this machine's clock", r.clockLead.Round(100*time.Millisecond))
+		n.quarantine(r.at+r.wait, r.at, node.CauseClockJump, what)
+		return
+	}
+	if r.marker.wait == 0 {
+		return // the writer knew that no locks were lost
+	}
+
+	written := r.at - max(0, r.age)
+	until := written + r.wait
+
+	// The rest only chooses the cause to report.
+	startedRecently := knowsUptime(p) && p.Uptime >= 0 && p.Uptime < r.wait
+	wasReplica := p.ReplicationID != ""
+	replacedID := MarkerID(replaced)
+	hadOtherMarker := replacedID != 0 && replacedID != r.marker.id
+	switch {
+	case startedRecently && !wasReplica:
+		n.quarantine(until, r.at-p.Uptime, node.CauseRestart, "restarted")
+	case hadOtherMarker && wasReplica:
+		n.quarantine(until, written, node.CauseFailover, "failed over")
+	default:
+		n.quarantine(until, written, node.CauseNewMarker, "got a new marker key")
+	}
+}
+
+// acceptSameMarker handles a node that has the marker that the client already knows. It
+// starts a full quarantine if the marker was missing in between, or has aged too fast.
+// e.mu must be held.
+func (e *Electorate) acceptSameMarker(n *member, r markerReading) {
+	w := &n.marker
+	if w.failed == errMarkerMissing {
+		// The marker has come back, but the locks may not have.
+		n.quarantine(r.at+r.wait, r.at, node.CauseDataLoss, "lost its data")
+		*w = e.newWatch(r)
+		return
+	}
+	jumped := w.jumped
+	if !jumped {
+		jumped = w.record(e.rules, r.age, r.sent, r.received)
+	}
+	if jumped {
+		n.quarantine(r.at+r.wait, r.at, node.CauseClockJump, "had its clock jump ahead")
+		*w = e.newWatch(r)
+		return
+	}
+	// Keep w.base, so that small steps of the clock add up across connections.
+	w.run = r.peer.RunID
+	w.age = r.age
+	w.written = r.writtenAt()
+	w.failed = nil
+}
+
+// acceptChangedMarker handles a node whose marker was replaced since the client last saw
+// it. The quarantine runs from the writing of the new marker if canCountAge allows that,
+// and otherwise from now. e.mu must be held.
+func (e *Electorate) acceptChangedMarker(n *member, r markerReading) {
+	var elapsed time.Duration // how much of the quarantine has passed
+	if e.canCountAge(&n.marker, r) {
+		elapsed = max(0, r.age)
+	}
+	suspended := r.received - r.at
+	until := e.rules.quarantineEnd(r.at, r.wait-elapsed, suspended)
+	cause, what, ago := n.marker.explainChange(r, elapsed)
+	n.quarantine(until, r.at-ago, cause, what)
+	n.marker = e.newWatch(r)
+}
+
+// canCountAge reports whether the age of the new marker in r counts toward the quarantine,
+// as it does on first contact. old watches the marker that it has replaced. Counting spares
+// a client the wait for a fault that ended while it was frozen or cut off.
+//
+// The age counts only if the new marker was written after the old one was last seen, and
+// nothing suggests a later fault or a wrong clock. False is always safe. PROOFS.md in
+// package fencemodel has the argument.
+func (e *Electorate) canCountAge(old *markerWatch, r markerReading) bool {
+	// The writer must have allowed for this client's leases. If it did not, PlanMarker
+	// replaces the marker.
+	if r.marker.wait < e.need {
+		return false
+	}
+
+	// A failed probe that did not read the new marker may have found a newer fault.
+	probedAge := markerAge(r.marker.id, old.failedTTL)
+	probedNewMarker := 0 <= probedAge && probedAge <= r.age
+	if old.failed != nil && !probedNewMarker {
+		return false
+	}
+
+	// The marker may predate the last reading, like that of an old master that has returned.
+	// Check both clocks: setting the node's clock back makes an old marker look young.
+	newerByClientClock := e.rules.fastest(r.age) < r.sent-old.confirmedAt
+	newerByNodeClock := r.writtenAt().After(old.confirmedByNodeClock())
+	if !newerByClientClock || !newerByNodeClock {
+		return false
+	}
+
+	// If the old marker would now show a jump of the clock, that may have aged the new one too.
+	oldAge := r.peer.Time.Sub(old.written)
+	maxOldAge := old.confirmedBase + e.rules.fastest(r.received) + clockTolerance
+	if oldAge > maxOldAge {
+		return false
+	}
+
+	// If the wall clocks disagree, one is wrong or unknown, or peer.Time is too old to rule
+	// out a jump.
+	return r.clockLead.Abs() <= firstClockTolerance
+}
+
+// quarantineEnd returns the end of a quarantine that has the given time left at the time
+// at. left is negative if the quarantine is over. suspended is how long the client's
+// machine has been suspended in total.
+func (r Rules) quarantineEnd(at, left, suspended time.Duration) time.Duration {
+	end := at + left
+	// The starts of rounds are compared with the result on a clock that omits suspends, so a
+	// round may have begun earlier than it seems. If by more than MaxTTL, it has no validity.
+	// An end in the past therefore moves later by that much, but not beyond the present.
+	delayed := min(at, end+min(suspended, r.MaxTTL))
+	return max(end, delayed)
+}
+
+// explainChange returns why the server of r no longer has the marker of w, and how long ago
+// that happened. elapsed is the part of the quarantine that has passed since the marker was
+// replaced.
+func (w *markerWatch) explainChange(r markerReading, elapsed time.Duration) (cause node.QuarantineCause, what string, ago time.Duration) {
+	p := r.peer
+	unseen := r.received - w.lastSent // time without a reading
+	if !p.Time.IsZero() && !w.written.IsZero() {
+		unseen = max(unseen, p.Time.Sub(w.confirmedByNodeClock())) // the client's clocks may have stopped
+	}
+	startedUnseen := knowsUptime(p) && p.Uptime-uptimeTolerance <= unseen
+	switch {
+	case w.run == p.RunID:
+		cause, what = node.CauseDataLoss, "lost its data"
+	case startedUnseen && p.ReplicationID == "":
+		return node.CauseRestart, "restarted", max(elapsed, min(p.Uptime, unseen))
+	default:
+		cause, what = node.CauseFailover, "failed over"
+	}
+	if unseen-elapsed > r.wait { // nothing dates the fault, and it may be much older
+		what += ", which was noticed"
+	}
+	return cause, what, elapsed
+}
