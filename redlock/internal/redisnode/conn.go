@@ -45,11 +45,13 @@ type redisConn struct {
 	client  *redis.Client
 	conn    *redis.Conn
 
-	writing sync.Mutex // held while writing a request; guards the fields below
-	request []byte
-	fenced  bool          // a fenced acquire has been sent
-	last    chan struct{} // closed when the replies to the latest request have been read
-	torn    error         // error from an incomplete write
+	writing  sync.Mutex // held while writing a request; guards the fields below
+	request  []byte
+	fenced   bool          // a fenced acquire has been sent
+	lastDone chan struct{} // closed when the replies to the latest request have been read
+	// writeErr is the error of an incomplete write. Nothing may be sent after it, because
+	// the node would parse that as the rest of the request.
+	writeErr error
 
 	mu      sync.Mutex // guards the fields below
 	dialect dialect

@@ -80,7 +80,8 @@ func (s *rawSocket) Read(b []byte) (n int, err error) {
 	if !done {
 		return s.conn.Read(b) // reports the deadline or Close in the usual form
 	}
-	if n = len(b) - len(s.buf); n == 0 && s.err == nil {
+	n = len(b) - len(s.buf)
+	if n == 0 && s.err == nil {
 		return 0, io.EOF
 	}
 	return n, s.err
@@ -96,7 +97,8 @@ func (s *rawSocket) tryWrite(fd uintptr) (done bool) {
 	if len(s.buf) == 0 { // called again after the wait
 		return true
 	}
-	if s.transfer("write", unix.SYS_SENDTO, fd); len(s.buf) > 0 {
+	s.transfer("write", unix.SYS_SENDTO, fd)
+	if len(s.buf) > 0 { // the write failed or would block
 		return true
 	}
 	s.sent()

@@ -13,7 +13,8 @@ const largestRequest = 1 << 18
 // useRawSocket makes c use a rawSocket if its connection supports one. It must be
 // called before the first read.
 func (c *redisConn) useRawSocket() {
-	if c.raw = newRawSocket(c.socket.Conn, c.writing.Unlock); c.raw != nil {
+	c.raw = newRawSocket(c.socket.Conn, c.writing.Unlock)
+	if c.raw != nil {
 		c.socket.values.Reset(c.raw)
 	}
 }
@@ -22,15 +23,17 @@ func (c *redisConn) useRawSocket() {
 // all earlier requests have been read, and calls read. Any error closes the
 // connection.
 func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) error {
-	mine := make(chan struct{})
-	defer close(mine)
+	done := make(chan struct{})
+	defer close(done)
+
 	c.writing.Lock()
-	before := c.last
-	c.last = mine
+	previousDone := c.lastDone
+	c.lastDone = done
 	deadline := time.Now().Add(c.limit)
-	err := cmp.Or(c.torn, c.closeReason())
-	login, torn := c.credentials.take(), false
-	alone := isClosed(before)
+	err := cmp.Or(c.writeErr, c.closeReason())
+	login := c.credentials.take()
+	idle := isClosed(previousDone)
+	writeFailed := false
 	if err != nil {
 		c.writing.Unlock()
 	} else {
@@ -39,17 +42,19 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 			request = appendLogin(request, login)
 		}
 		request = write(request)
-		if c.request = request; cap(request) > largestRequest {
+		c.request = request
+		if cap(request) > largestRequest {
 			c.request = nil
 		}
-		err = c.writeAndUnlock(request, deadline, alone)
-		torn = err != nil
+		err = c.writeAndUnlock(request, deadline, idle)
+		writeFailed = err != nil
 	}
-	if !alone {
-		<-before
+
+	if !idle {
+		<-previousDone
 	}
 	c.socket.SetReadDeadline(deadline)
-	if torn {
+	if writeFailed {
 		c.socket.readPendingError(err)
 		err = c.socket.annotateError(err)
 	}
@@ -68,23 +73,32 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	return err
 }
 
-// writeAndUnlock writes request and unlocks c.writing, which must be held. alone
-// means that the replies to all earlier requests have been read. In that case it
-// may go on to wait for the reply, and overwrite the read deadline.
-func (c *redisConn) writeAndUnlock(request []byte, deadline time.Time, alone bool) (err error) {
-	if alone && c.raw != nil && len(request) > 0 {
-		if request, err = c.raw.writeAndWait(request); len(request) == 0 {
-			return nil // c.raw has unlocked c.writing
+// writeAndUnlock writes request by the deadline. c.writing must be held, and is unlocked
+// exactly once, as soon as the write has ended. An error is also saved in c.writeErr,
+// which fails all later requests.
+//
+// idle reports whether the replies to all earlier requests have been read, so that no
+// other goroutine is reading. Only then can c.raw send the request, because it goes on to
+// wait briefly for the reply. That overwrites the read deadline, but reads nothing.
+func (c *redisConn) writeAndUnlock(request []byte, deadline time.Time, idle bool) error {
+	unsent := request
+	var err error
+	if idle && c.raw != nil && len(request) > 0 {
+		unsent, err = c.raw.writeAndWait(request)
+		if len(unsent) == 0 {
+			// c.raw unlocked c.writing before it waited, through the callback that
+			// useRawSocket gave it, so that the next request need not wait for this reply.
+			return nil
 		}
+		// The write failed or would have blocked, and c.writing is still held.
 	}
+
 	defer c.writing.Unlock()
 	if err == nil {
 		c.socket.SetWriteDeadline(deadline)
-		_, err = c.socket.Conn.Write(request)
+		_, err = c.socket.Conn.Write(unsent)
 	}
-	// Send nothing after a partial write: the node would parse it as the
-	// rest of this request.
-	c.torn = err
+	c.writeErr = err
 	return err
 }
 
