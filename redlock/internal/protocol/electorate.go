@@ -102,10 +102,10 @@ type member struct {
 	since  time.Duration // time of the event that caused the quarantine
 	what   string        // description of that event
 
-	proxied bool                 // Peer.Proxied when last admitted
-	cause   node.QuarantineCause // kind of that event
-	news    bool                 // NewQuarantine has not returned this quarantine yet
-	marker  markerWatch          // used only with Rules.Strict
+	proxied    bool                 // Peer.Proxied when last admitted
+	cause      node.QuarantineCause // kind of that event
+	unreported bool                 // NewQuarantine has not returned this quarantine yet
+	marker     markerWatch          // used only with Rules.Strict
 
 	otherMaxTTL time.Duration // Rules.OtherMaxTTL of the last accepted marker
 }
@@ -114,7 +114,9 @@ type member struct {
 // current one lasts longer.
 func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCause, what string) {
 	if n.cause == "" || until >= n.until {
-		n.until, n.since, n.cause, n.what, n.news = until, since, cause, what, true
+		n.until, n.since = until, since
+		n.cause, n.what = cause, what
+		n.unreported = true
 	}
 }
 
@@ -138,7 +140,10 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	n := &e.nodes[i]
 	n.server = "" // clear it even if p is rejected, so that two nodes can swap servers
 	if err := e.rules.checkVoter(p); err != nil {
-		n.barred = n.barred || p.Replica || p.ClusterNodes > 1 || e.rules.Strict && p.Eviction != ""
+		evicts := e.rules.Strict && p.Eviction != ""
+		if p.Replica || p.ClusterNodes > 1 || evicts {
+			n.barred = true
+		}
 		return err
 	}
 	if e.rules.BestEffort {
@@ -155,7 +160,10 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 		}
 	}
 	n.server, n.slot = p.RunID, p.Slot
-	n.observePeer(p, at, e.need, e.rules)
+	n.quarantineIfChanged(p, at, e.need, e.rules)
+	n.run = p.RunID
+	n.data = p.ReplicationID
+	n.proxied = p.Proxied
 	return nil
 }
 
@@ -166,42 +174,63 @@ func IsDistinctive(runID string) bool { return runID != "" && runID != "0" }
 // knowsUptime reports whether p.Uptime is that of the process that holds the keys.
 func knowsUptime(p node.Peer) bool { return p.RunID != "" && !p.UptimeUnknown && !p.Proxied }
 
-// endBar quarantines the node if it was barred until now, and reports whether it was.
-func (n *member) endBar(at, need time.Duration) (wasBarred bool) {
-	if wasBarred, n.barred = n.barred, false; wasBarred {
+// endBar quarantines the node if it was barred until now.
+func (n *member) endBar(at, need time.Duration) {
+	if n.barred {
+		n.barred = false
 		n.quarantine(at+need, at, node.CauseNewVoter, "became a voter")
 	}
-	return wasBarred
 }
 
-// observePeer records the server process that a new connection has reached, and
-// starts a quarantine if it may have lost keys.
+// quarantineIfChanged compares p, which a new connection has reached, with the server
+// that was last admitted, and starts a quarantine if p may have lost keys. p has a run_id.
 //
 // The reported uptime depends on the node's wall clock, which may have been
 // stepped, most likely soon after startup. It is therefore trusted only on
 // first contact. Later restarts are timed with the client's clock.
-func (n *member) observePeer(p node.Peer, at, need time.Duration, r Rules) {
-	quarantine := func(since time.Duration, cause node.QuarantineCause, what string) {
-		n.quarantine(since+need, since, cause, what)
+func (n *member) quarantineIfChanged(p node.Peer, at, need time.Duration, r Rules) {
+	if r.BestEffort {
+		return
 	}
+	if n.barred {
+		n.endBar(at, need)
+		return
+	}
+	if r.Strict {
+		return // AcceptMarker decides
+	}
+	if n.run == "" {
+		n.quarantineOnFirstContact(p, at, need, r)
+		return
+	}
+
 	restarted := p.RunID != n.run
 	replaced := p.ReplicationID != "" && p.ReplicationID != n.data
+	// AOF may be off now: a restart reverts an unsaved CONFIG SET appendonly.
+	keepsKeys := r.Durable && !p.Volatile
 	switch {
-	case r.BestEffort:
-	case n.endBar(at, need):
-	case r.Strict: // AcceptMarker decides
-	case n.run != "" && !restarted && replaced:
-		quarantine(at, node.CauseDataLoss, "had its data replaced")
-	case restarted && r.Durable && !(p.Volatile && n.run != ""): // no quarantine, unless AOF is now off: a restart reverts an unsaved CONFIG SET appendonly
-	case n.run == "" && p.UptimeUnknown && p.Proxied && r.Anonymous: // like a node without a run_id
-	case n.run == "" && p.UptimeUnknown:
-		quarantine(at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
-	case n.run == "":
-		quarantine(at-max(0, p.Uptime), node.CauseRestart, "restarted")
-	case restarted:
-		quarantine(at, node.CauseRestart, "restarted")
+	case restarted && !keepsKeys:
+		n.quarantine(at+need, at, node.CauseRestart, "restarted")
+	case !restarted && replaced:
+		n.quarantine(at+need, at, node.CauseDataLoss, "had its data replaced")
 	}
-	n.run, n.data, n.proxied = p.RunID, p.ReplicationID, p.Proxied
+}
+
+// quarantineOnFirstContact starts a quarantine that runs from the start of p, and so
+// may be over already.
+func (n *member) quarantineOnFirstContact(p node.Peer, at, need time.Duration, r Rules) {
+	if r.Durable {
+		return
+	}
+	if !p.UptimeUnknown {
+		started := at - max(0, p.Uptime)
+		n.quarantine(started+need, started, node.CauseRestart, "restarted")
+		return
+	}
+	if p.Proxied && r.Anonymous {
+		return // like a node without a run_id
+	}
+	n.quarantine(at+need, at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
 }
 
 // Quarantined returns an error if node i was quarantined when a round began, or
@@ -210,9 +239,9 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, r Rules) {
 // certain to exceed all lost counters only if the quarantine was already over.
 func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
-	over := e.nodes[i].until <= 0 // common case: no quarantine since the Electorate was created
+	neverQuarantined := e.nodes[i].until <= 0 // since the Electorate was created; the common case
 	e.mu.Unlock()
-	if over {
+	if neverQuarantined {
 		return nil
 	}
 	return e.quarantined(i, began.Lower(e.born), now.Lower(e.born))
@@ -230,7 +259,8 @@ func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.Quarantine
 	restarted := e.nodes[i].cause == node.CauseRestart && !e.nodes[i].proxied
 	failedOver := e.nodes[i].cause == node.CauseFailover && e.hasQuorumAt(began.Lower(e.born))
 	e.mu.Unlock()
-	if !failedOver && (!restarted || e.rules.Durable || e.rules.Anonymous) {
+	allSeeRestart := restarted && !e.rules.Durable && !e.rules.Anonymous
+	if !failedOver && !allSeeRestart {
 		return nil
 	}
 	return e.Quarantined(i, began, now)
@@ -268,10 +298,10 @@ func (e *Electorate) quarantined(i int, began, at time.Duration) *node.Quarantin
 // not returned it before. Otherwise it returns nil.
 func (e *Electorate) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
-	news := e.nodes[i].news
-	e.nodes[i].news = false
+	unreported := e.nodes[i].unreported
+	e.nodes[i].unreported = false
 	e.mu.Unlock()
-	if !news {
+	if !unreported {
 		return nil
 	}
 	return e.Quarantined(i, now, now)

@@ -53,6 +53,7 @@ func (r Rules) checkVoter(p node.Peer) error {
 	case p.ClusterNodes > 1 && !((r.Strict || r.BestEffort) && r.keepsOneSlot(p)):
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix(r))}
 	case r.BestEffort:
+		return nil // it accepts the remaining risks
 	case r.Strict && IsOutdated(p.Version):
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
 			"upgrade the server if you can, or unset Strict and use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}

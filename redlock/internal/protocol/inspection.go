@@ -62,12 +62,14 @@ func Listed(replies []*node.Reply) (l node.Listing) {
 			continue
 		}
 		for _, reader := range r.Listing.Readers {
-			if left[reader.Token] = append(left[reader.Token], reader.Remaining); len(left[reader.Token]) == majority {
+			left[reader.Token] = append(left[reader.Token], reader.Remaining)
+			if len(left[reader.Token]) == majority {
 				l.Readers = append(l.Readers, reader)
 			}
 		}
 		for i, w := range r.Listing.Waiters {
-			if positions[w.ID] = append(positions[w.ID], i); len(positions[w.ID]) == majority {
+			positions[w.ID] = append(positions[w.ID], i)
+			if len(positions[w.ID]) == majority {
 				l.Waiters = append(l.Waiters, w)
 			}
 		}

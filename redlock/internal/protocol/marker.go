@@ -170,7 +170,8 @@ func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Mar
 	}
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {
-		if _, errs[i] = readMarker(found[i], len(peers)); found[i].Value == "" {
+		_, errs[i] = readMarker(found[i], len(peers))
+		if found[i].Value == "" {
 			next[i] = newMarker(p, wait, len(peers))
 		}
 	}
