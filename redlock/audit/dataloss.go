@@ -27,14 +27,17 @@ func (r Rules) checkIdentity(a Answer, add addFunc) {
 
 // checkEviction adds a warning for a node that may evict keys, unless that excludes it.
 func (r Rules) checkEviction(a Answer, add addFunc) {
-	switch f, p := a.Facts, a.peer(); {
+	f, p := a.Facts, a.peer()
+	needsAnonymous := r.Strict || f.RefusedInfo != "" // to vote without a known policy
+	mayVote := !p.Replica && (r.Anonymous || !needsAnonymous)
+	switch {
 	case p.Eviction != "" && !r.Strict:
 		settings := "maxmemory-policy " + p.Eviction
 		if f.MaxMemory > 0 {
 			settings = "maxmemory " + formatBytes(f.MaxMemory) + ", " + settings
 		}
 		add(Warning, "evicts keys when its memory is full (%s), so two clients could hold the same lock: %s", settings, a.evictionFix())
-	case p.EvictionUnknown && !p.Replica && (r.Anonymous || !r.Strict && f.RefusedInfo == ""):
+	case p.EvictionUnknown && mayVote:
 		add(Warning, "does not report its eviction policy; if it evicts keys, as ElastiCache Serverless and Garnet do, "+
 			"two clients could hold the same lock: make sure that it does not, keep its memory well below the limit, or use another server"+rediserr.SeeMoving)
 	}
@@ -43,7 +46,8 @@ func (r Rules) checkEviction(a Answer, add addFunc) {
 // checkFailover adds the findings for a master that a replica may replace.
 func (r Rules) checkFailover(a Answer, add addFunc) {
 	f := a.Facts
-	if f.Role != "" && f.Role != "master" || a.hidesProcess() || f.RefusedInfo != "" { // see checkIdentity
+	hasOtherRole := f.Role != "" && f.Role != "master"
+	if hasOtherRole || a.hidesProcess() || f.RefusedInfo != "" { // see checkIdentity
 		return
 	}
 	const noReplicas = "use three independent masters without replicas" + rediserr.SeeMoving
@@ -60,6 +64,7 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 		}
 		add(Warning, "does not report whether it has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
 	case f.Discovery == "" && f.Replicas == 0:
+		return // no replica can replace it
 	case !r.Strict && f.Discovery != "":
 		add(Warning, "fails over to replicas, so two clients could hold the same lock: %s", strictFix)
 	case !r.Strict:

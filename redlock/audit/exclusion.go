@@ -47,7 +47,8 @@ func (r Rules) admitAll(answers []Answer) []error {
 			if a.Facts == nil || a.Facts.Loading || (a.Met && !a.Barred) != admitted {
 				continue
 			}
-			if why[i] = voters.Admit(i, a.peer(), now); why[i] == nil && r.Strict && a.MarkerErr == nil {
+			why[i] = voters.Admit(i, a.peer(), now)
+			if why[i] == nil && r.Strict && a.MarkerErr == nil {
 				why[i] = admitMarker(voters, i, a)
 			}
 			if why[i] == nil && !a.Met {
@@ -146,19 +147,33 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 // if it already does.
 func (r Rules) temporaryExclusion(a Answer, elected error) *exclusion {
 	var quarantined *node.QuarantineError
-	switch marker := r.markerExclusion(a, elected); {
-	case errors.As(a.Standing, &quarantined):
-	case marker != nil:
-		return marker
-	case !r.BestEffort && a.Run != "" && a.Run != a.Facts.RunID && (!r.Durable || a.peer().Volatile):
-		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
-	case a.Hung:
-		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
-	case a.Standing != nil: // disconnected, or ineligible when last connected
-		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
-	case !errors.As(elected, &quarantined):
-		return nil
+	if errors.As(a.Standing, &quarantined) {
+		return r.explainQuarantine(a, quarantined)
 	}
+	if marker := r.markerExclusion(a, elected); marker != nil {
+		return marker
+	}
+	restarted := a.Run != "" && a.Run != a.Facts.RunID
+	keepsKeys := r.Durable && !a.peer().Volatile
+	if restarted && !keepsKeys && !r.BestEffort {
+		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
+		return r.explainQuarantine(a, quarantined)
+	}
+	if a.Hung {
+		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
+	}
+	if a.Standing != nil { // disconnected, or ineligible when last connected
+		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
+	}
+	if errors.As(elected, &quarantined) {
+		return r.explainQuarantine(a, quarantined)
+	}
+	return nil
+}
+
+// explainQuarantine is like quarantineExclusion, but has other advice for a node that
+// does not report its uptime.
+func (r Rules) explainQuarantine(a Answer, quarantined *node.QuarantineError) *exclusion {
 	b := quarantineExclusion(quarantined)
 	if p := a.peer(); p.UptimeUnknown && !r.Strict {
 		b.fix = "every new client waits this long, in case the node has just lost locks"

@@ -69,9 +69,17 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 // neededToVote reports whether a node needs command to grant a lock, rather
 // than only to extend, release or inspect one.
 func (r Rules) neededToVote(command string) bool {
-	fenced := []string{"mget", "eval", "evalsha", "exists", "time"}
-	strict := []string{"mget", "eval", "pttl"}
-	return command == "set" || r.Strict && slices.Contains(strict, command) || r.Fenced && slices.Contains(fenced, command)
+	switch command {
+	case "set":
+		return true
+	case "mget", "eval":
+		return r.Strict || r.Fenced
+	case "pttl":
+		return r.Strict
+	case "evalsha", "exists", "time":
+		return r.Fenced
+	}
+	return false
 }
 
 func (r Rules) checkPermissions(a Answer, add addFunc) {

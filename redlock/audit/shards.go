@@ -36,8 +36,10 @@ func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
 	staying := map[string]int{} // slot by master
 	for _, votes := range []bool{true, false} {
 		for _, n := range shards {
+			if n.Votes != votes {
+				continue
+			}
 			switch f := n.Facts; {
-			case n.Votes != votes:
 			case staying[f.Master] == 0:
 				staying[f.Master] = f.Slot
 			case staying[f.Master] != f.Slot:

@@ -35,9 +35,10 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	case !r.Strict:
 		return nil
 	case a.MarkerID != 0 && (a.MarkerID != protocol.MarkerID(a.Marker) || elected == errNeedsMarker):
-		q := &node.QuarantineError{For: r.Quarantine(), Why: "lost its data since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseDataLoss}
+		q := &node.QuarantineError{For: r.Quarantine(), MaxTTL: r.MaxTTL}
 		switch {
 		case a.Run == a.Facts.RunID:
+			q.Why, q.Cause = "lost its data since it was last contacted", node.CauseDataLoss
 		case a.Facts.ReplicationID != "":
 			q.Why, q.Cause = "failed over since it was last contacted", node.CauseFailover
 		default:
