@@ -29,7 +29,8 @@ func FromClient(c redis.UniversalClient) node.Node {
 	var n *redisNode
 	switch c := c.(type) {
 	case interface{ Options() *redis.Options }:
-		if n = newNode(c.Options()); n.discovery == viaSentinel {
+		n = newNode(c.Options())
+		if n.discovery == viaSentinel {
 			n.opts.Dialer = sentinelDialer(c.Options())
 		}
 	case clusterClient:

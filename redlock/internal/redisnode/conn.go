@@ -181,6 +181,18 @@ func (c *redisConn) ping(last *probe) error {
 // connection would get the same reply. With Config.Strict, the marker's probe ends it.
 const clusterDownStay = time.Second
 
+// suggestsNewMaster reports whether an error reply means that another server may be the
+// master now, so that the connection should end.
+func (c *redisConn) suggestsNewMaster(refusal error) bool {
+	if isRedirect(refusal) {
+		return true
+	}
+	if (c.strict || c.bestEffort) && redis.HasErrorPrefix(refusal, "NOREPLICAS") {
+		return true
+	}
+	return c.bestEffort && rediserr.IsClusterDown(refusal) && time.Since(c.opened) > clusterDownStay
+}
+
 // exec sends a flight as one pipeline and fills in the replies. If the node
 // rejects operations because of their encoding, without executing them, exec
 // updates f and returns them to be sent again.
@@ -189,7 +201,7 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*n
 		op.Reply = node.Reply{}
 	}
 	sent := *f
-	var gone error            // a reply that makes the connection unusable
+	var fatal error           // a reply that makes the connection unusable
 	var redirected []*node.Op // the operations from that reply on
 	read := 0
 	err = c.roundTrip(func(b []byte) []byte { return last.appendTo(c.appendFlight(b, flight, sent)) }, func() error {
@@ -201,23 +213,27 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*n
 			}
 			rest := flight[read:]
 			read += len(p)
-			switch {
-			case refusal == nil:
-			case isRedirect(refusal), (c.strict || c.bestEffort) && redis.HasErrorPrefix(refusal, "NOREPLICAS"), // another server may be the master now
-				c.bestEffort && rediserr.IsClusterDown(refusal) && time.Since(c.opened) > clusterDownStay:
-				if gone == nil {
-					gone, redirected = refusal, rest
+			if refusal == nil {
+				continue
+			}
+			if c.suggestsNewMaster(refusal) {
+				if fatal == nil {
+					fatal, redirected = refusal, rest
 				}
-			case c.adaptDialect(f, refusal, p, sent):
-				for _, op := range p {
-					if op.Kind != node.OpAcquire || !containsRelease(flight, op) {
-						again = append(again, op)
-					}
+				continue
+			}
+			adapted := c.adaptDialect(f, refusal, p, sent)
+			if !adapted {
+				continue
+			}
+			for _, op := range p {
+				if op.Kind != node.OpAcquire || !containsRelease(flight, op) {
+					again = append(again, op)
 				}
 			}
 		}
-		if gone != nil {
-			return gone
+		if fatal != nil {
+			return fatal
 		}
 		return last.read(&c.socket.values)
 	})

@@ -104,7 +104,8 @@ func (c *redisConn) tryScripts(ctx context.Context, key string, fenced bool, kno
 	}
 	if c.flagKey != "" {
 		queue, notify := fairDryRuns(key)
-		if runs = append(runs, queue); !known.has("publish") && !known.has(channelTarget) {
+		runs = append(runs, queue)
+		if !known.has("publish") && !known.has(channelTarget) {
 			runs = append(runs, notify)
 		}
 	}

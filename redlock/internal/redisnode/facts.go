@@ -133,7 +133,8 @@ func readConfig(f *node.Facts, set map[string]string) {
 // recordRejection records command in f if r shows that it is denied or
 // unknown.
 func recordRejection(f *node.Facts, command string, r rediserr.Kind) {
-	if r != rediserr.Command && r != rediserr.Unknown || slices.Contains(f.Refused, command) {
+	rejected := r == rediserr.Command || r == rediserr.Unknown
+	if !rejected || slices.Contains(f.Refused, command) {
 		return
 	}
 	f.Refused = append(f.Refused, command)

@@ -24,7 +24,7 @@ type handshakeConn struct {
 
 	errorLine []byte // the last line that go-redis has read, if it is an error
 	replied   bool   // the server has sent a complete line
-	within    bool   // a line has been partially read
+	midLine   bool   // a line has been partially read
 	alert     error  // TLS alert received from the node
 }
 
@@ -67,7 +67,8 @@ func (h *handshakeConn) recordReply() {
 	if took := time.Since(h.asked); h.roundTrip == 0 || took < h.roundTrip {
 		h.roundTrip = took
 	}
-	if h.asked = (time.Time{}); h.onReply != nil {
+	h.asked = time.Time{}
+	if h.onReply != nil {
 		h.onReply()
 	}
 }
@@ -75,14 +76,16 @@ func (h *handshakeConn) recordReply() {
 // recordLine saves an error reply in h.errorLine until the next line starts.
 // line may be a fragment.
 func (h *handshakeConn) recordLine(line []byte) {
-	if !h.within {
+	if !h.midLine {
 		h.errorLine = h.errorLine[:0]
 	}
-	if (!h.within && line[0] == '-' || len(h.errorLine) > 0) && len(h.errorLine) < longestLine {
+	startsError := !h.midLine && line[0] == '-'
+	continuesError := len(h.errorLine) > 0
+	if (startsError || continuesError) && len(h.errorLine) < longestLine {
 		h.errorLine = append(h.errorLine, line...)
 	}
-	h.within = line[len(line)-1] != '\n'
-	h.replied = h.replied || !h.within
+	h.midLine = line[len(line)-1] != '\n'
+	h.replied = h.replied || !h.midLine
 }
 
 // errorGracePeriod is how long to wait for a more specific error after a write
@@ -107,7 +110,8 @@ func (h *handshakeConn) readPendingError(err error) {
 			return
 		}
 		h.replied = true
-		if h.errorLine = h.errorLine[:0]; v.kind == valueError {
+		h.errorLine = h.errorLine[:0]
+		if v.kind == valueError {
 			h.errorLine = append(append(h.errorLine, '-'), v.text...)
 		}
 	}
@@ -129,6 +133,9 @@ func (h *handshakeConn) annotateError(err error) error {
 
 // closedLocally reports whether err results from a local close or timeout.
 func closedLocally(err error) bool {
-	var slow net.Error
-	return errors.Is(err, net.ErrClosed) || errors.As(err, &slow) && slow.Timeout()
+	if errors.Is(err, net.ErrClosed) {
+		return true
+	}
+	var netErr net.Error
+	return errors.As(err, &netErr) && netErr.Timeout()
 }

@@ -41,24 +41,34 @@ func peerFromInfo(info map[string]string) node.Peer {
 	} else {
 		p.UptimeUnknown = true
 	}
-	switch policy := info["maxmemory_policy"]; {
-	case policy == "noeviction", info["maxmemory"] == "0", isSentinel(info):
-	case policy != "":
-		p.Eviction = policy
-	default:
-		p.EvictionUnknown = productName(info) != "kvrocks" // Kvrocks stores its keys on disk
-	}
+	p.Eviction, p.EvictionUnknown = evictionPolicy(info)
 	if micros, err := strconv.ParseInt(info["server_time_usec"], 10, 64); err == nil {
 		p.Time = time.UnixMicro(micros)
 	}
 	return p
 }
 
+// evictionPolicy returns the policy by which the server may evict keys. policy is empty
+// if the server evicts none, or if that is unknown.
+func evictionPolicy(info map[string]string) (policy string, unknown bool) {
+	policy = info["maxmemory_policy"]
+	if policy == "noeviction" || info["maxmemory"] == "0" || isSentinel(info) {
+		return "", false
+	}
+	if policy == "" {
+		return "", productName(info) != "kvrocks" // Kvrocks stores its keys on disk
+	}
+	return policy, false
+}
+
 // isProxied reports whether info may describe an endpoint instead of a process.
 // ElastiCache Serverless always has the run_id 0. Redis Enterprise has one that lasts
 // for years, but omits the fields that only a process can have.
 func isProxied(info map[string]string) bool {
-	return info["run_id"] == "0" || info["master_replid"] == "" && info["maxmemory"] == "" && !isSentinel(info)
+	if info["run_id"] == "0" {
+		return true
+	}
+	return info["master_replid"] == "" && info["maxmemory"] == "" && !isSentinel(info)
 }
 
 // isClusterMode reports whether info comes from a node in cluster mode. Redis
@@ -94,7 +104,8 @@ func readInfo(f *node.Facts, info map[string]string) {
 	f.Server, f.RedisVersion = productName(info), info["redis_version"]
 	f.Version = cmp.Or(info[f.Server+"_version"], f.RedisVersion)
 	f.UptimeS, _ = strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
-	if f.Loading = isLoading(info); f.Loading {
+	f.Loading = isLoading(info)
+	if f.Loading {
 		return
 	}
 	for _, field := range []string{"uptime_in_seconds", "connected_slaves", "maxmemory"} {
@@ -103,7 +114,8 @@ func readInfo(f *node.Facts, info map[string]string) {
 		}
 	}
 	f.RunID, f.ReplicationID = info["run_id"], peerFromInfo(info).ReplicationID
-	if f.Role = info["role"]; f.Role == "slave" {
+	f.Role = info["role"]
+	if f.Role == "slave" {
 		f.Role = "replica"
 	}
 	if isSentinel(info) {

@@ -59,8 +59,10 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 			continue
 		}
 		err := cmds[i].Err()
+		if err == nil || errors.Is(err, redis.Nil) {
+			continue
+		}
 		switch kind := rediserr.Of(err); {
-		case err == nil, errors.Is(err, redis.Nil):
 		case kind == rediserr.Command, kind == rediserr.Unknown:
 			recordRejection(f, t.command, kind)
 		case kind == rediserr.Key:
@@ -104,7 +106,8 @@ func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
 				if !rediserr.Is(err) {
 					return err
 				}
-				if kind = rediserr.Of(err); kind == rediserr.Other && t.target == channelTarget {
+				kind = rediserr.Of(err)
+				if kind == rediserr.Other && t.target == channelTarget {
 					kind = rediserr.Unknown // blocked in the server's own words
 				}
 				return nil

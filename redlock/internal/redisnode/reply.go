@@ -175,6 +175,7 @@ func scriptReply(op *node.Op, v value) node.Reply {
 	case v.kind == valueText:
 		return node.Reply{Vote: quorum.Denied, Holder: parseHolder(op, v.text)}
 	case v.kind != valueNumber:
+		return unexpectedReply(op, v)
 	case v.n == 0 && op.Kind == node.OpAcquire:
 		return node.Reply{Vote: quorum.Denied, Err: errNoLock}
 	case v.n == 0:

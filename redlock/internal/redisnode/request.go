@@ -36,7 +36,8 @@ func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte 
 		p := f.firstCommand(flight)
 		flight = flight[len(p):]
 		if action := fairAction(p[0]); action != "" {
-			if b = c.appendFairCall(b, p, action, f.whole); !precedesAcquire(p[0]) {
+			b = c.appendFairCall(b, p, action, f.whole)
+			if !precedesAcquire(p[0]) {
 				continue
 			}
 		}
@@ -44,7 +45,8 @@ func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte 
 		case isSet(op):
 			b = appendSet(b, op, f.plain)
 		case op.Kind == node.OpInspect:
-			if b = appendInspect(b, op.Key); op.Fair {
+			b = appendInspect(b, op.Key)
+			if op.Fair {
 				b = appendInspect(b, node.QueueKey(op.Key))
 			}
 		default:

@@ -140,8 +140,9 @@ func (r *respReader) readValue() (value, error) {
 		kind := line[0] // the next read invalidates line
 		n, err := strconv.ParseInt(string(line[1:]), 10, 32)
 		isText := kind == '$' || kind == '=' || kind == '!'
+		listTooLong := !isText && n > longestList
 		switch {
-		case err != nil || n < -1 || n > longestText || !isText && n > longestList:
+		case err != nil || n < -1 || n > longestText || listTooLong:
 			return value{}, errNotRESP
 		case n == -1:
 			return value{}, nil
@@ -225,7 +226,8 @@ func (r *respReader) readLine() ([]byte, error) {
 func (r *respReader) readBulk(n int) ([]byte, error) {
 	var text []byte
 	var err error
-	if n += 2; n <= r.Size() {
+	n += len("\r\n")
+	if n <= r.Size() {
 		if text, err = r.Peek(n); err == nil {
 			r.Discard(n)
 		}

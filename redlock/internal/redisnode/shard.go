@@ -99,7 +99,8 @@ func (k keyspace) tagFlight(flight []*node.Op) []*node.Op {
 // copyReplies sets the replies of flight from tagged, the result of tagFlight.
 func (k keyspace) copyReplies(flight, tagged []*node.Op) {
 	for i, op := range flight {
-		if op.Reply = tagged[i].Reply; op.Reply.Listing != nil {
+		op.Reply = tagged[i].Reply
+		if op.Reply.Listing != nil {
 			for j, w := range op.Reply.Listing.Waiters {
 				op.Reply.Listing.Waiters[j].ID, _ = k.RemoveTag(w.ID)
 			}
