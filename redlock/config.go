@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -175,8 +176,10 @@ func (c Config) validate() error {
 // checkBestEffort returns an error if BestEffort is set together with a setting that
 // relies on quarantines or replaces them.
 func (c Config) checkBestEffort() error {
+	if !c.BestEffort {
+		return nil
+	}
 	switch {
-	case !c.BestEffort:
 	case c.Strict:
 		return invalidf("Config.BestEffort and Config.Strict cannot both be set: keep Strict if a second holder would do harm, and BestEffort otherwise")
 	case c.Fenced:
@@ -262,6 +265,9 @@ func (c Config) checkNotice(ttl, nodeTimeout time.Duration) error {
 	}
 	return nil
 }
+
+// mode returns the mode that Strict and BestEffort select.
+func (c Config) mode() lockmode.Mode { return lockmode.Of(c.Strict, c.BestEffort) }
 
 // votingRules returns the settings that decide which nodes may vote.
 func (c Config) votingRules() protocol.Rules {

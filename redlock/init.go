@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -54,7 +55,9 @@ type initPlan func(r protocol.Rules, peers []Peer, found []node.Marker) (next []
 // initMarkers reads the markers of all nodes, and writes those that plan returns. If
 // there are any, it waits for delay between the two steps.
 func initMarkers(ctx context.Context, nodes []Node, cfg Config, plan initPlan, delay time.Duration) error {
-	cfg.Strict = cfg.Strict || !cfg.BestEffort
+	if cfg.mode() == lockmode.RestartOnly {
+		cfg.Strict = true // the markers are for Strict clients
+	}
 	cfg, nodes, err := prepare(nodes, cfg)
 	if err != nil || cfg.BestEffort {
 		return err

@@ -15,7 +15,7 @@ func (c *core) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case (c.cfg.Strict || c.cfg.BestEffort) && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Marker):
+	case c.cfg.mode().ReservesMarker() && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Marker):
 		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
 	case c.cfg.Fair && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Flag):
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
@@ -46,6 +46,9 @@ func checkCompanionKey(key, kind string, ownerOf func(name string) string) error
 
 // hasJoinedSuffix reports whether prefix+key ends with suffix. It does not allocate.
 func hasJoinedSuffix(prefix, key, suffix string) bool {
+	if strings.HasSuffix(key, suffix) {
+		return true
+	}
 	head, partial := strings.CutSuffix(suffix, key)
-	return strings.HasSuffix(key, suffix) || partial && strings.HasSuffix(prefix, head)
+	return partial && strings.HasSuffix(prefix, head)
 }

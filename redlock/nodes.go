@@ -140,7 +140,7 @@ func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
 			return nil, invalidf("node %d of %d is nil: create nodes with Redis or FromClient, or use Dial", i+1, len(nodes))
 		}
 		n, err := redisnode.Bind(n, redisnode.Binding{
-			Index: i, KeyPrefix: cfg.KeyPrefix, FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot, Strict: cfg.Strict, BestEffort: cfg.BestEffort,
+			Index: i, KeyPrefix: cfg.KeyPrefix, FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot, Mode: cfg.mode(),
 		})
 		if err != nil {
 			return nil, invalidf("node %d of %d: %w", i+1, len(nodes), err)

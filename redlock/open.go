@@ -4,6 +4,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
@@ -17,7 +18,7 @@ import (
 // A Cluster of one shard also accepts plain clients, which exclude cluster clients only if
 // the prefix has a hash tag. Adding one renames the keys, so stop all clients first.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
-	if !cfg.Strict && !cfg.BestEffort {
+	if cfg.mode() == lockmode.RestartOnly {
 		return nil, invalidf("Open needs Config.Strict or Config.BestEffort: a restart or failover can lose a lock that is still held, " +
 			"so set Strict if a second holder would do harm, and BestEffort otherwise")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -134,9 +135,9 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 		}
 		defer func() { err = errors.Join(err, stop()) }()
 	}
-	audit := s.auditWithLocker
-	if s.Strict || s.BestEffort {
-		audit = s.auditAsNewClient
+	audit := s.auditAsNewClient
+	if s.mode() == lockmode.RestartOnly {
+		audit = s.auditWithLocker
 	}
 	r, err := audit(ctx, urls)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -23,10 +24,13 @@ func (s clientSettings) prefix() cli.Prefix {
 	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
 }
 
+// mode returns the mode that the flags select.
+func (s clientSettings) mode() lockmode.Mode { return lockmode.Of(s.Strict, s.BestEffort) }
+
 // leaseTTL returns the value for Config.TTL. With -strict or -best-effort, the default is
 // the library's, not MaxTTL: a failover is safe only with a margin between the two.
 func (s clientSettings) leaseTTL() time.Duration {
-	if s.Strict || s.BestEffort {
+	if s.mode().AllowsFailover() {
 		return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL))
 	}
 	return cmp.Or(s.TTL, s.MaxTTL)

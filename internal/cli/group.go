@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -34,7 +35,7 @@ func (s NodeSet) RejectGroups(why string) error {
 // CheckFailover returns an error if a node of s can fail over, unless the flag -strict or
 // -best-effort is set.
 func (s NodeSet) CheckFailover(strict, bestEffort bool) error {
-	if strict || bestEffort {
+	if lockmode.Of(strict, bestEffort).AllowsFailover() {
 		return nil
 	}
 	return s.RejectGroups("requires -strict: without it, a failover can give a lock two holders; " +

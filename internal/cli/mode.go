@@ -6,38 +6,38 @@ import (
 	"strings"
 )
 
-// A Mode holds the flags -strict and -best-effort. Commands that do not depend on them
+// ModeFlags holds the flags -strict and -best-effort. Commands that do not depend on them
 // accept them too, so that a script can pass the same one to every command.
-type Mode struct{ Strict, BestEffort bool }
+type ModeFlags struct{ Strict, BestEffort bool }
 
-// ModeFlags defines the flags of a [Mode].
-func ModeFlags(fs *flag.FlagSet) *Mode {
-	m := new(Mode)
+// DefineModeFlags defines the [ModeFlags].
+func DefineModeFlags(fs *flag.FlagSet) *ModeFlags {
+	m := new(ModeFlags)
 	fs.BoolVar(&m.Strict, "strict", false, "")
 	fs.BoolVar(&m.BestEffort, "best-effort", false, "")
 	return m
 }
 
 // Check returns an error if both flags are set.
-func (m Mode) Check() error {
+func (m ModeFlags) Check() error {
 	if m.Strict && m.BestEffort {
 		return errors.New("flags -best-effort and -strict cannot be combined: keep -strict if a second holder would do harm, and -best-effort otherwise")
 	}
 	return nil
 }
 
-// ParseModeOnly checks the arguments of a command that has no flags other than those of a
-// [Mode]. Its errors are those of [ParseFlags] and [Mode.Check].
+// ParseModeOnly checks the arguments of a command that has no flags other than the
+// [ModeFlags]. Its errors are those of [ParseFlags] and [ModeFlags.Check].
 func ParseModeOnly(args []string) error {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
-	mode := ModeFlags(fs)
+	mode := DefineModeFlags(fs)
 	if _, err := ParseFlags(fs, args); err != nil {
 		return err
 	}
 	return mode.Check()
 }
 
-// cutModeFlags checks the flags of a [Mode] among args, and returns the other arguments.
+// cutModeFlags checks the [ModeFlags] among args, and returns the other arguments.
 func cutModeFlags(args []string) (rest []string, err error) {
 	var flags []string
 	for _, arg := range args {

@@ -38,7 +38,7 @@ func Define(fs *flag.FlagSet, cfg *redlock.Config, minTTL time.Duration) {
 
 // Check returns an error if flags contradict each other.
 func Check(cfg redlock.Config) error {
-	if err := (cli.Mode{Strict: cfg.Strict, BestEffort: cfg.BestEffort}).Check(); err != nil {
+	if err := (cli.ModeFlags{Strict: cfg.Strict, BestEffort: cfg.BestEffort}).Check(); err != nil {
 		return err
 	}
 	switch {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
@@ -106,7 +107,7 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 		return &exclusion{why: "is loading its data", fix: "wait; it rejects lock commands until loading finishes"}
 	case f.Role == "sentinel":
 		fix := "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master" + rediserr.SeeMoving + rediserr.OrBestEffort
-		if r.Strict || r.BestEffort {
+		if lockmode.Of(r.Strict, r.BestEffort).AllowsFailover() {
 			fix = "use a redis+sentinel:// URL, or the address of an independent master" + rediserr.SeeMoving
 		}
 		return &exclusion{why: "is a sentinel", fix: fix}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -53,6 +54,10 @@ type Rules struct {
 	// Durable and Strict.
 	BestEffort bool
 }
+
+// mode returns the mode that r selects. Rules keeps the two fields, and exports no such
+// method, because the public type audit.Rules embeds it.
+func (r Rules) mode() lockmode.Mode { return lockmode.Of(r.Strict, r.BestEffort) }
 
 // fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing
 // tokens are proposed from the clock, so the quarantine must last until the

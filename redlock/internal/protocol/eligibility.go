@@ -47,10 +47,11 @@ func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 // Init and audits all decide by this rule. Reasons that no setting of the client can
 // remove come first.
 func (r Rules) checkVoter(p node.Peer) error {
+	canUseCluster := r.mode().AllowsFailover() && r.keepsOneSlot(p)
 	switch {
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote: use the address of the master or primary endpoint"}
-	case p.ClusterNodes > 1 && !((r.Strict || r.BestEffort) && r.keepsOneSlot(p)):
+	case p.ClusterNodes > 1 && !canUseCluster:
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix(r))}
 	case r.BestEffort:
 		return nil // it accepts the remaining risks
@@ -115,7 +116,7 @@ func EvictionFix(p node.Peer) string {
 // ClusterFix explains how to use a cluster as a node.
 func ClusterFix(r Rules) string {
 	const shards = "use a redis+cluster:// URL with shards=3, or a cluster client with Open or FromShards"
-	if r.Strict || r.BestEffort {
+	if r.mode().AllowsFailover() {
 		return shards
 	}
 	return shards + ", and Config.Strict" + rediserr.OrBestEffort

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -31,8 +32,7 @@ type redisConn struct {
 	peer        node.Peer
 	opened      time.Time
 	limit       time.Duration
-	strict      bool        // the Locker has Config.Strict
-	bestEffort  bool        // the Locker has Config.BestEffort
+	mode        lockmode.Mode
 	discovery   string      // see node.Facts.Discovery
 	sentinel    bool        // the server is a sentinel, which stores no keys
 	flagKey     string      // see Binding.FlagKey
@@ -101,7 +101,7 @@ func (c *redisConn) send(flight []*node.Op, last *probe) error {
 	}
 	// The lane cannot resend to a server that hides its identity, so with Config.BestEffort
 	// the flight still goes to the old address. Config.Strict would revoke its grants.
-	if c.bestEffort && !moved.replaced {
+	if c.mode == lockmode.BestEffort && !moved.replaced {
 		if err := c.sendFlight(flight, last); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (c *redisConn) sendFlight(flight []*node.Op, last *probe) error {
 		again, err = c.exec(again, &speaks, last)
 	}
 	// With Config.BestEffort, the next master votes at once, so a resend can succeed.
-	if rediserr.Is(err) && !c.bestEffort {
+	if rediserr.Is(err) && c.mode != lockmode.BestEffort {
 		return refused{err}
 	}
 	return err
@@ -187,10 +187,10 @@ func (c *redisConn) suggestsNewMaster(refusal error) bool {
 	if isRedirect(refusal) {
 		return true
 	}
-	if (c.strict || c.bestEffort) && redis.HasErrorPrefix(refusal, "NOREPLICAS") {
+	if c.mode.AllowsFailover() && redis.HasErrorPrefix(refusal, "NOREPLICAS") {
 		return true
 	}
-	return c.bestEffort && rediserr.IsClusterDown(refusal) && time.Since(c.opened) > clusterDownStay
+	return c.mode == lockmode.BestEffort && rediserr.IsClusterDown(refusal) && time.Since(c.opened) > clusterDownStay
 }
 
 // exec sends a flight as one pipeline and fills in the replies. If the node
@@ -243,7 +243,7 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*n
 			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: op.Kind == node.OpRelease && isRedirect(err)}
 		}
 	}
-	if c.bestEffort {
+	if c.mode == lockmode.BestEffort {
 		// Resend all of them, as if the connection had ended there. A replica may have
 		// answered a release, which would then precede the second copy of its acquire.
 		for _, op := range redirected {

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -66,7 +67,7 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 	config := make(map[string]*redis.MapStringStringCmd)
 	if !known.has("config|get") {
 		names := settings
-		if c.strict {
+		if c.mode == lockmode.Strict {
 			names = slices.Concat(settings, strictSettings)
 		}
 		if c.keys.IsShard() {

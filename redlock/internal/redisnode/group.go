@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -27,7 +28,7 @@ const failoverAddr = "FailoverClient"
 type group struct {
 	name        string // if empty, the node is named after its address
 	fromURL     bool
-	failsOver   bool   // the Locker needs Config.Strict or Config.BestEffort
+	failsOver   bool   // the Locker's mode must allow failover
 	needsTag    bool   // the keys must share a cluster slot
 	unsupported error  // why the node can never be used
 	loginFix    string // where the master's credentials belong, if that is not obvious
@@ -45,8 +46,7 @@ type Binding struct {
 	KeyPrefix string // starts every key
 	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
 	OneSlot   bool   // Config.KeyPrefix has a hash tag
-
-	Strict, BestEffort bool // as in Config
+	Mode      lockmode.Mode
 }
 
 // Bind returns a node that reaches the same server as n, for the Locker that b
@@ -65,7 +65,8 @@ func Bind(n node.Node, b Binding) (node.Node, error) {
 func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
 	bound.keys.prefix = b.KeyPrefix
-	bound.strict, bound.bestEffort, bound.flagKey = b.Strict, b.BestEffort, bound.keys.tagKey(b.FlagKey)
+	bound.mode = b.Mode
+	bound.flagKey = bound.keys.tagKey(b.FlagKey)
 	if n.failsOver && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name
 		bound.name = fmt.Sprintf("%s-%d", viaSentinel, b.Index+1)
 	}
@@ -85,7 +86,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 
 // checkUsable returns an error if the node must not be connected to.
 func (n *redisNode) checkUsable() error {
-	if n.unsupported == nil && n.failsOver && !n.strict && !n.bestEffort {
+	if n.unsupported == nil && n.failsOver && !n.mode.AllowsFailover() {
 		return errors.New("set Config.Strict to use Sentinel or Cluster: without it, a failover can give a lock two holders" + rediserr.OrBestEffort)
 	}
 	return n.unsupported

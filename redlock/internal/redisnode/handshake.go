@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -114,7 +115,7 @@ func (c *redisConn) identify(ctx context.Context, observe func(fields map[string
 	if id.Err() == nil {
 		c.peer.ID = id.Val()
 	}
-	if c.strict && c.peer.Time.IsZero() && !c.sentinel {
+	if c.mode == lockmode.Strict && c.peer.Time.IsZero() && !c.sentinel {
 		if c.peer.Time, err = c.conn.Time(ctx).Result(); err != nil && !rediserr.Is(err) {
 			return err
 		}

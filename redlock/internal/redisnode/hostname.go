@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -110,7 +111,7 @@ type hostWatch struct {
 
 // newHostWatch returns a watch for c, whose dialer t has traced, or nil if c needs none.
 func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
-	if !n.strict && !n.bestEffort {
+	if !n.mode.AllowsFailover() {
 		return nil
 	}
 	remote := remoteAddr(c.socket)
@@ -253,7 +254,7 @@ var retireSource string
 // the old server may hang, and a failure changes nothing.
 func (c *redisConn) leave(moved *movedError, flight []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
-		if c.strict && moved.replaced {
+		if c.mode == lockmode.Strict && moved.replaced {
 			b = appendBulkString(appendBulkString(appendArrayHeader(b, 4), "eval"), retireSource)
 			b = appendBulkString(appendBulkString(b, "1"), c.keys.slotKey())
 		}

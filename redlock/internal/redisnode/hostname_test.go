@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
@@ -546,7 +547,7 @@ func TestOnlyLockersThatAllowFailoversRepeatLookups(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, network, old.Addr())
 	}
 	tunneled := startProcess(t, redlock.Redis(tunnel), bestEffort)
-	n, err := redisnode.Bind(h.node(), redisnode.Binding{Strict: true})
+	n, err := redisnode.Bind(h.node(), redisnode.Binding{Mode: lockmode.Strict})
 	check(t, err)
 	unused, err := n.Connect(t.Context(), time.Minute) // as in Init and Audit
 	check(t, err)
@@ -622,7 +623,7 @@ func TestOldAndNewProcessExcludeEachOtherAfterMove(t *testing.T) {
 func TestReleaseThatFindsMoveHasNoEffect(t *testing.T) {
 	h := newHost(t)
 	h.startPair()
-	bound, err := redisnode.Bind(h.node(), redisnode.Binding{BestEffort: true})
+	bound, err := redisnode.Bind(h.node(), redisnode.Binding{Mode: lockmode.BestEffort})
 	check(t, err)
 	conn, err := bound.Connect(t.Context(), flighttest.HangTimeout)
 	check(t, err)

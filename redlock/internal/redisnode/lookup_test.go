@@ -13,13 +13,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // connectBound connects to n as a Locker with Config.Strict would.
 func connectBound(t *testing.T, n node.Node) error {
 	t.Helper()
-	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", OneSlot: true, Strict: true})
+	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", OneSlot: true, Mode: lockmode.Strict})
 	if err != nil {
 		t.Fatal(err)
 	}

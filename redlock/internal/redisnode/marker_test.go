@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -82,7 +83,7 @@ func (s scriptedSocket) Write(b []byte) (int, error) { return len(b), nil }
 func scriptedConn(t *testing.T, replies string) *redisConn {
 	here, there := net.Pipe()
 	t.Cleanup(func() { there.Close() })
-	return &redisConn{socket: newHandshakeConn(scriptedSocket{here, strings.NewReader(replies)}), limit: time.Minute, strict: true}
+	return &redisConn{socket: newHandshakeConn(scriptedSocket{here, strings.NewReader(replies)}), limit: time.Minute, mode: lockmode.Strict}
 }
 
 func acquireAndExtend() []*node.Op {

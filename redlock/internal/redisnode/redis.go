@@ -22,6 +22,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -50,8 +51,7 @@ type redisNode struct {
 	opts       redis.Options
 	connecting chan struct{}      // semaphore that limits unfinished attempts to connect
 	contact    *redisaddr.Contact // shared with the node's copies
-	strict     bool               // set by Bind
-	bestEffort bool               // set by Bind
+	mode       lockmode.Mode      // set by Bind
 	flagKey    string             // set by Bind
 	keys       keyspace           // its prefix is set by Bind
 	discovery  string             // see node.Facts.Discovery
@@ -138,8 +138,11 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	}
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.strict, bestEffort: n.bestEffort, flagKey: n.flagKey, discovery: n.discovery}
-	c.addr, c.keys, c.opened, c.socket.onReply = opts.Addr, n.keys, time.Now(), replyRecorder(ctx)
+	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, mode: n.mode, flagKey: n.flagKey, discovery: n.discovery}
+	c.addr = opts.Addr
+	c.keys = n.keys
+	c.opened = time.Now()
+	c.socket.onReply = replyRecorder(ctx)
 	c.watch = n.newHostWatch(c, &trace)
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -28,7 +29,7 @@ func TestShardFollowsItsSlot(t *testing.T) {
 	defer c.Close()
 	connect := func() *redisConn {
 		addr := redisaddr.Address{Sharded: true, Cluster: &redis.ClusterOptions{Addrs: c.Addrs()[2:], DialTimeout: time.Minute}}
-		n, err := Bind(FromAddress(addr)[0], Binding{Strict: true})
+		n, err := Bind(FromAddress(addr)[0], Binding{Mode: lockmode.Strict})
 		must(err)
 		conn, err := n.Connect(ctx, time.Minute)
 		must(err)
