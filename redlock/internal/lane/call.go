@@ -21,12 +21,12 @@ type Call struct {
 	Node int16
 
 	// Lane.mu guards the fields below. The reply is immutable once delivered.
-	state   callState
-	over    bool // must not be resent
-	again   bool // has been queued for resending
-	refused bool // its first copy certainly had no effect
-	cleanup bool // a cleanup release created by the lane
-	reply   *node.Reply
+	state            callState
+	noResend         bool // must not be resent
+	resent           bool // has been queued for resending
+	firstHadNoEffect bool // its first copy certainly had no effect
+	cleanup          bool // a cleanup release created by the lane
+	reply            *node.Reply
 }
 
 // A Receiver collects the replies to an operation that was sent to several nodes.

@@ -16,20 +16,20 @@ import (
 
 // sinceStart returns a lower bound on the time since the lane was created. An
 // overestimate could stop the cleanup of a key that has not expired yet.
-func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.born) }
+func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.createdAt) }
 
 // scheduleCleanup schedules a release of g if the node may have its key. l.mu
 // must be held.
 func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
-	if g.state != there {
+	if g.state != maybeSet {
 		return
 	}
 	if g.acquire.state == sent {
-		g.acquire.over = true
+		g.acquire.noResend = true
 	}
 	g.since = at
-	if !g.due {
-		g.due, g.tries, g.again = true, 0, 0
+	if !g.inCleanup {
+		g.inCleanup, g.tries, g.retryAt = true, 0, 0
 		l.cleanup = append(l.cleanup, g)
 	}
 }
@@ -38,10 +38,10 @@ func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 // retry with backoff if the outcome is unknown or a delayed acquire could still
 // set the key. l.mu must be held.
 func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) {
-	if g.due || vote != quorum.Unknown && !g.mayOutliveRelease() {
+	if g.inCleanup || vote != quorum.Unknown && !g.mayOutliveRelease() {
 		return
 	}
-	g.due, g.again = true, at+min(50*time.Millisecond<<g.tries, time.Second)
+	g.inCleanup, g.retryAt = true, at+min(50*time.Millisecond<<g.tries, time.Second)
 	g.tries = min(g.tries+1, 5)
 	l.cleanup = append(l.cleanup, g)
 }
@@ -53,10 +53,10 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		acquire := g.acquire.Op
 		op := &node.Op{Kind: node.OpRelease, Key: acquire.Key, Token: acquire.Token, Fair: acquire.Fair, Shared: acquire.Shared}
-		if g.again > at || len(flight) == MaxFlight || !l.builder.fits(op) {
+		if g.retryAt > at || len(flight) == MaxFlight || !l.builder.fits(op) {
 			return false
 		}
-		g.due = false
+		g.inCleanup = false
 		flight = append(flight, &Call{Op: op, Grant: g, state: sent, cleanup: true})
 		return true
 	})
@@ -76,7 +76,7 @@ func (l *Lane) dropExpired(at time.Duration) {
 		if unread {
 			l.forgotten = append(l.forgotten, g)
 		}
-		g.due = false
+		g.inCleanup = false
 		return true
 	})
 }
@@ -91,7 +91,7 @@ func (l *Lane) nextWake() time.Duration {
 	l.dropExpired(at)
 	wake := IdlePing
 	for _, g := range l.cleanup {
-		if wait := g.again - at; wait > 0 || !l.inFlight() {
+		if wait := g.retryAt - at; wait > 0 || !l.inFlight() {
 			wake = min(wake, max(0, wait))
 		}
 	}
@@ -111,7 +111,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 	switch c := g.acquire; {
 	case c == nil, l.dequeue(c):
 	case c.state == sent:
-		g.unwanted, c.over = true, true // finishCall schedules the release
+		g.unwanted, c.noResend = true, true // finishCall schedules the release
 	default:
 		return false
 	}
@@ -126,7 +126,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
 	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(c.Op.Key, l.Clock.Now()) {
-		c.over, g.unwanted = true, true // as if it were in flight
+		c.noResend, g.unwanted = true, true // as if it were in flight
 	} else if !l.disown(g) {
 		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
 	}

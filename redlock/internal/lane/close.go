@@ -12,10 +12,10 @@ import (
 func (l *Lane) Close() {
 	l.mu.Lock()
 	l.closing = true
-	hangUp := l.hangUp
+	cancelRun := l.cancelRun
 	l.mu.Unlock()
-	if hangUp != nil && l.isDrained() {
-		hangUp()
+	if cancelRun != nil && l.isDrained() {
+		cancelRun()
 	}
 	l.wakeUp()
 }
@@ -35,7 +35,7 @@ func (l *Lane) isDrained() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
-	return l.abandoned || l.closing && len(l.queue) == l.dead && len(l.cleanup) == 0 && l.underway == 0 && len(l.unanswered) == 0
+	return l.abandoned || l.closing && len(l.queue) == l.withdrawn && len(l.cleanup) == 0 && l.callsInFlight == 0 && len(l.unanswered) == 0
 }
 
 // A Lock identifies a lock token under one key.
@@ -66,7 +66,7 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	}
 	locks := make(map[Lock]time.Duration)
 	for _, g := range grants {
-		if g.state == there || g.acquire.state == queued {
+		if g.state == maybeSet || g.acquire.state == queued {
 			lock := Lock{g.acquire.Op.Key, g.acquire.Op.Token}
 			locks[lock] = max(locks[lock], g.maxLifetime())
 		}

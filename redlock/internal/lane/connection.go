@@ -19,10 +19,10 @@ const IdlePing = 5 * time.Second
 // when the lane is closed and drained, or when ctx is done, which closes the
 // connection. The Locker waits for it to return.
 func (l *Lane) Run(ctx context.Context) {
-	ctx, hangUp := context.WithCancel(ctx)
-	defer hangUp()
+	ctx, cancelRun := context.WithCancel(ctx)
+	defer cancelRun()
 	l.mu.Lock()
-	l.hangUp = hangUp
+	l.cancelRun = cancelRun
 	l.mu.Unlock()
 	timer := l.Clock.NewTimer(IdlePing)
 	defer timer.Stop()
@@ -37,8 +37,8 @@ func (l *Lane) Run(ctx context.Context) {
 		if err == nil || l.isDrained() {
 			return
 		}
-		if least, idle := l.markDisconnected(err, begun, ctx.Err() != nil); least > 0 {
-			l.pause(ctx, timer, least, idle)
+		if minPause, idle := l.markDisconnected(err, begun, ctx.Err() != nil); minPause > 0 {
+			l.pause(ctx, timer, minPause, idle)
 		}
 		if ctx.Err() != nil {
 			l.markDisconnected(err, begun, true) // calls may have been queued for the next attempt
@@ -51,7 +51,7 @@ func (l *Lane) Run(ctx context.Context) {
 func (l *Lane) beginAttempt() clock.Instant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.state == summoned {
+	if l.state == retryRequested {
 		l.state = retrying
 	}
 	return l.Clock.Now()
@@ -127,23 +127,23 @@ func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
 // resume takes over the work of the previous connection, and then serves conn.
 func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) error {
 	peer := conn.Peer()
-	left, err := killPrevious(ctx, conn, l.before)
+	previous, err := killPrevious(ctx, conn, l.lastPeer)
 	if err != nil {
 		return err
 	}
 	now := l.Clock.Now()
 	l.mu.Lock()
-	if l.state.isOnTrial() {
+	if l.state.awaitsRetry() {
 		l.state = reconnecting // the flights below may carry calls, whose replies must count
 	}
-	l.replaceLink(left, l.before.RunID != peer.RunID, now)
+	l.replaceLink(previous, l.lastPeer.RunID != peer.RunID, now)
 	l.far = peer.RoundTrip >= farLatency
 	l.latency.Store(int64(peer.RoundTrip))
-	l.cannotKill = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
-	given := l.resend(left, now)
+	l.cannotKill = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.lastPeer.RunID && previous == unkillable
+	failed := l.resend(previous, now)
 	l.mu.Unlock()
-	l.before = peer
-	deliverReplies(given, nil, now)
+	l.lastPeer = peer
+	deliverReplies(failed, nil, now)
 
 	for f := &l.flights[0]; l.nextWake() == 0; { // send cleanup releases before accepting new calls
 		l.fillFlight(conn, f)
@@ -164,6 +164,7 @@ type notAdmitted struct{ error }
 
 func (e notAdmitted) Unwrap() error { return e.error }
 
+// isBarred reports whether err means that the node is reachable but not eligible to vote.
 func isBarred(err error) bool { return errors.As(err, new(notAdmitted)) }
 
 // killPrevious kills the previous connection on the server, so that its unread
@@ -177,13 +178,13 @@ func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, 
 	now := conn.Peer()
 	switch {
 	case before.ID == 0 || before.RunID == "" || now.RunID == "":
-		return atLarge, nil
+		return unkillable, nil
 	case before.RunID != now.RunID:
 		return killed, nil // the restart closed the connection
 	}
 	err := conn.Kill(ctx, before.ID)
 	if errors.Is(err, errors.ErrUnsupported) {
-		return atLarge, nil
+		return unkillable, nil
 	}
 	return killed, err
 }
@@ -196,9 +197,9 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	defer others.Wait()
 	defer conn.Close()
 	defer end(nil)
-	// Each sending goroutine runs shuttle. Any of them may send any call or
+	// Each sending goroutine runs sendFlights. Any of them may send any call or
 	// detect a connection failure.
-	shuttle := func(f *flight) error {
+	sendFlights := func(f *flight) error {
 		for f == &l.flights[0] || l.isFar() {
 			more, err := l.nextFlight(ctx, conn, timer, f)
 			if more {
@@ -218,10 +219,10 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	others.Go(func() { l.watchForStall(ctx, conn, end) })
 	if l.isFar() {
 		for i := range l.flights[1:] {
-			others.Go(func() { shuttle(&l.flights[1+i]) })
+			others.Go(func() { sendFlights(&l.flights[1+i]) })
 		}
 	}
-	return shuttle(&l.flights[0])
+	return sendFlights(&l.flights[0])
 }
 
 // nextFlight waits for calls to send and puts them in f, or leaves f empty when
@@ -280,9 +281,9 @@ func (l *Lane) markConnected() {
 
 // markDisconnected records the failure of the connection that was attempted at
 // begun, and returns the arguments for pause. If a working connection was lost, or
-// the lane was summoned during the attempt, they are zero and queued calls are kept.
+// the lane was retryRequested during the attempt, they are zero and queued calls are kept.
 // Otherwise those fail. cut indicates that the lane will not reconnect.
-func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least, idle time.Duration) {
+func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (minPause, idle time.Duration) {
 	now := l.Clock.Now()
 	reason := err
 	barred := isBarred(err)
@@ -309,8 +310,8 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least
 	switch {
 	case reconnects:
 		l.state = reconnecting
-	case was == summoned && l.failsFast: // the node may have returned since the attempt began
-		l.state, reconnects = summoned, true
+	case was == retryRequested && l.failsFast: // the node may have returned since the attempt began
+		l.state, reconnects = retryRequested, true
 	default:
 		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // no connection is available for resending
 		left = l.rejectQueued(now)
@@ -325,7 +326,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (least
 		return 0, 0
 	case barred, lasting:
 		return BarredPause, 0
-	case was == down || was.isOnTrial():
+	case was == down || was.awaitsRetry():
 		return LaterPause, idlePause(begun, now)
 	}
 	return FirstPause, idlePause(begun, now)

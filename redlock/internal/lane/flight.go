@@ -116,8 +116,8 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 		}
 		switch {
 		case c.state == unsent:
-			l.dead--
-		case c.state == sent && c.over: // queued for resending, but abandoned since
+			l.withdrawn--
+		case c.state == sent && c.noResend: // queued for resending, but abandoned since
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
 		case !l.builder.fits(c.Op):
 			rest = append(rest, c)
@@ -137,7 +137,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	f.calls = l.builder.appendInOrder(f.calls[:0], l.filling)
 	clear(l.filling)
 	if len(f.calls) > 0 {
-		l.underway += len(f.calls)
+		l.callsInFlight += len(f.calls)
 		l.beginFlight(f, now)
 	}
 }
@@ -165,7 +165,7 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	}
 	f.sentAt = clock.Instant{}
 	l.oldest = l.oldestSendTime()
-	l.underway -= len(f.calls)
+	l.callsInFlight -= len(f.calls)
 	l.served = l.served || err == nil
 	ended := f.calls[:0]
 	for i, c := range f.calls {
@@ -174,14 +174,14 @@ func (l *Lane) finishFlight(f *flight, err error) {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
 		if err != nil && c.shouldResend(reply, err) {
-			c.refused = reply.Nothing
+			c.firstHadNoEffect = reply.Nothing
 			l.unanswered = append(l.unanswered, c)
 		} else {
 			l.finishCall(c, reply, err != nil, at)
 			ended = append(ended, c)
 		}
 	}
-	waiting := l.closing || len(l.queue) > l.dead || len(l.cleanup) > 0
+	waiting := l.closing || len(l.queue) > l.withdrawn || len(l.cleanup) > 0
 	l.mu.Unlock()
 	deliverReplies(ended, nil, now)
 	f.reset()
@@ -196,7 +196,7 @@ func (l *Lane) finishFlight(f *flight, err error) {
 func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Duration) {
 	c.state = answered
 	cutOff := ended && reply.Vote == quorum.Unknown
-	if c.again && !c.refused {
+	if c.resent && !c.firstHadNoEffect {
 		adjustResentReply(c.Op, reply)
 	}
 	c.reply = stableReply(reply)

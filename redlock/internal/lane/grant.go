@@ -12,28 +12,28 @@ import (
 // whether a release is needed, how long to retry it, and whether the key may be
 // set again. The state transitions are:
 //
-//	never ──sent──▶ there ──denied, or released──▶ gone
+//	neverSet ──sent──▶ maybeSet ──denied, or released──▶ gone
 //
 // The zero Grant represents an unused token. The node's Lane.mu guards all
 // fields, and times are relative to the creation of the lane.
 type Grant struct {
 	acquire *Call // the call that sets the key: the original, or the latest restore
 
-	// set is the connection on which an unanswered acquire was sent, or nil.
-	// extended is the same for an unanswered extend.
-	set, extended *link
+	// acquireLink is the connection on which an unanswered acquire was sent, or nil.
+	// extendLink is the same for an unanswered extend.
+	acquireLink, extendLink *link
 
 	confirmed *server // the process that last confirmed the key, or nil if none has since the latest restore
 
 	ttl   time.Duration // longest TTL sent to the node
 	since time.Duration // latest time at which the TTL may have started, ignoring calls in flight
 
-	again time.Duration // when to send the next cleanup release
+	retryAt time.Duration // when to send the next cleanup release
 
-	state    grantState
-	unwanted bool  // release the key as soon as the acquire in flight completes
-	due      bool  // the grant is in Lane.cleanup
-	tries    uint8 // number of cleanup retries, capped at 5
+	state     grantState
+	unwanted  bool  // release the key as soon as the acquire in flight completes
+	inCleanup bool  // the grant is in Lane.cleanup
+	tries     uint8 // number of cleanup retries, capped at 5
 }
 
 // Inherited returns the Grant for a new token that will replace the token of an
@@ -43,9 +43,9 @@ func Inherited(ttl time.Duration) Grant { return Grant{ttl: ttl} }
 type grantState uint8
 
 const (
-	never grantState = iota // the acquire was not sent, or definitely had no effect
-	there                   // the node may have the key
-	gone                    // the node has confirmed that it does not have the key
+	neverSet grantState = iota // the acquire was not sent, or definitely had no effect
+	maybeSet                   // the node may have the key
+	gone                       // the node has confirmed that it does not have the key
 )
 
 // A link records whether commands sent on a connection may still run. A Grant
@@ -61,9 +61,9 @@ type link struct {
 type fate uint8
 
 const (
-	open    fate = iota // the commands may run: the connection is open or its state is unknown
-	killed              // the commands were discarded with the connection
-	atLarge             // the commands may run: the connection was replaced but could not be killed
+	open       fate = iota // the commands may run: the connection is open or its state is unknown
+	killed                 // the commands were discarded with the connection
+	unkillable             // the commands may run: the connection was replaced but could not be killed
 )
 
 // A server represents one Redis process. When it ends, so do all its
@@ -76,7 +76,7 @@ func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.
 
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
-func (g *Grant) maySetLater() bool { return g.set.mayAct() }
+func (g *Grant) maySetLater() bool { return g.acquireLink.mayAct() }
 
 // isSettled reports whether no request that sets the key is queued, in flight or
 // may still be executed.
@@ -87,17 +87,17 @@ func (g *Grant) isSettled() bool {
 // mayOutliveRelease reports whether the acquire could run after a release,
 // because it got no reply on a connection that could not be killed. The release
 // must then be repeated.
-func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.set.fate == atLarge }
+func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.acquireLink.fate == unkillable }
 
 // isUnread reports whether the node may have yet to read the acquire: it is in
 // flight, or got no reply on a connection that has not been killed or replaced.
-func (g *Grant) isUnread() bool { return g.maySetLater() && g.set.fate == open }
+func (g *Grant) isUnread() bool { return g.maySetLater() && g.acquireLink.fate == open }
 
 // latestExpiry returns the time by which the key will have expired. The bound
 // does not hold while isUnread reports true.
 func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
 	since, ttl := g.since, g.maxLifetime()
-	for _, l := range []*link{g.set, g.extended} {
+	for _, l := range []*link{g.acquireLink, g.extendLink} {
 		if l != nil {
 			since = max(since, l.since)
 		}
@@ -109,7 +109,7 @@ func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
 // pending extend doubles it, because the extend could run just before the key
 // expires.
 func (g *Grant) maxLifetime() time.Duration {
-	if g.extended.mayAct() {
+	if g.extendLink.mayAct() {
 		return 2 * g.ttl
 	}
 	return g.ttl
@@ -119,12 +119,12 @@ func (g *Grant) maxLifetime() time.Duration {
 func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
-		g.state, g.set, g.since = there, on, now
+		g.state, g.acquireLink, g.since = maybeSet, on, now
 	case node.OpExtend:
-		if g.extended.mayAct() && g.extended.fate == atLarge {
+		if g.extendLink.mayAct() && g.extendLink.fate == unkillable {
 			break // keep tracking the earlier extend, which may run after this one
 		}
-		g.extended = on
+		g.extendLink = on
 	default:
 		return
 	}
@@ -141,14 +141,14 @@ func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now tim
 		}
 	case cutOff:
 	case op.Kind == node.OpExtend:
-		if g.extended != nil && g.extended.fate == open {
-			g.extended = nil
+		if g.extendLink != nil && g.extendLink.fate == open {
+			g.extendLink = nil
 		}
 		g.since = now
 	case setsToken(op):
-		g.set, g.since = nil, now
+		g.acquireLink, g.since = nil, now
 		if reply.Nothing {
-			g.state = never
+			g.state = neverSet
 		} else if reply.Vote == quorum.Denied {
 			g.state = gone
 		}

@@ -24,44 +24,44 @@ func TestGrantStateTransitions(t *testing.T) {
 		lingers bool // expected result of mayOutliveRelease
 		ends    time.Duration
 	}{
-		"unused":          {func(g *Grant, on *link) {}, never, false, false, 0},
-		"sent":            {func(g *Grant, on *link) { g.recordSend(acquire, on, 1) }, there, true, false, 1 + minute},
-		"granted":         {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, granted, false, 5) }, there, false, false, 5 + minute},
+		"unused":          {func(g *Grant, on *link) {}, neverSet, false, false, 0},
+		"sent":            {func(g *Grant, on *link) { g.recordSend(acquire, on, 1) }, maybeSet, true, false, 1 + minute},
+		"granted":         {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, granted, false, 5) }, maybeSet, false, false, 5 + minute},
 		"denied":          {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, denied, false, 5) }, gone, false, false, 5 + minute},
-		"rejected":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, nothing, false, 5) }, never, false, false, 5 + minute},
-		"an error":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, false, 5) }, there, false, false, 5 + minute},
-		"connection lost": {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, true, 5) }, there, true, false, 1 + minute},
+		"rejected":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, nothing, false, 5) }, neverSet, false, false, 5 + minute},
+		"an error":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, false, 5) }, maybeSet, false, false, 5 + minute},
+		"connection lost": {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, true, 5) }, maybeSet, true, false, 1 + minute},
 		"connection lost, and killed": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = killed, 9
-		}, there, false, false, 9 + minute},
+		}, maybeSet, false, false, 9 + minute},
 		"connection lost, and unkillable": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, unknown, true, 5)
-			on.fate, on.since = atLarge, 9
-		}, there, true, true, 9 + minute},
+			on.fate, on.since = unkillable, 9
+		}, maybeSet, true, true, 9 + minute},
 		"unkillable until the node restarted": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, unknown, true, 5)
-			on.fate, on.since, on.server.ended = atLarge, 9, true
-		}, there, false, false, 9 + minute},
+			on.fate, on.since, on.server.ended = unkillable, 9, true
+		}, maybeSet, false, false, 9 + minute},
 		"answered, then unkillable": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, granted, false, 5)
-			on.fate, on.since = atLarge, 9
-		}, there, false, false, 5 + minute},
+			on.fate, on.since = unkillable, 9
+		}, maybeSet, false, false, 5 + minute},
 		"extended": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, granted, false, 5)
 			g.recordSend(extend, on, 6)
 			g.recordReply(extend, granted, false, 8)
-		}, there, false, false, 8 + 2*minute},
+		}, maybeSet, false, false, 8 + 2*minute},
 		"extend pending": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, granted, false, 5)
 			g.recordSend(extend, on, 6)
-		}, there, false, false, 5 + 4*minute},
+		}, maybeSet, false, false, 5 + 4*minute},
 		"released": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, granted, false, 5)
@@ -71,13 +71,13 @@ func TestGrantStateTransitions(t *testing.T) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, granted, false, 5)
 			g.recordReply(release, unknown, false, 8)
-		}, there, false, false, 5 + minute},
+		}, maybeSet, false, false, 5 + minute},
 		"released before its acquire": {func(g *Grant, on *link) {
 			g.recordSend(acquire, on, 1)
 			g.recordReply(acquire, unknown, true, 5)
-			on.fate, on.since = atLarge, 9
+			on.fate, on.since = unkillable, 9
 			g.recordReply(release, denied, false, 10)
-		}, there, true, true, 9 + minute},
+		}, maybeSet, true, true, 9 + minute},
 	} {
 		var g Grant
 		c.happens(&g, &link{server: &server{}})
@@ -94,25 +94,25 @@ func TestGrantStateTransitions(t *testing.T) {
 // first could then set the key after the release.
 func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
-		before callState
-		set    *link
-		reason error
-		want   bool
+		before      callState
+		acquireLink *link
+		reason      error
+		want        bool
 	}{
 		"queued":                     {before: queued},
-		"sent":                       {before: sent, set: &link{server: &server{}}},
+		"sent":                       {before: sent, acquireLink: &link{server: &server{}}},
 		"answered":                   {before: answered, want: true},
 		"never sent":                 {before: unsent, want: true},
-		"connection lost":            {before: answered, set: &link{server: &server{}}},
-		"connection lost and killed": {before: answered, set: &link{fate: killed, server: &server{}}, want: true},
-		"unkillable":                 {before: answered, set: &link{fate: atLarge, server: &server{}}},
+		"connection lost":            {before: answered, acquireLink: &link{server: &server{}}},
+		"connection lost and killed": {before: answered, acquireLink: &link{fate: killed, server: &server{}}, want: true},
+		"unkillable":                 {before: answered, acquireLink: &link{fate: unkillable, server: &server{}}},
 		"down":                       {before: answered, reason: errors.New("refused")},
 	} {
 		l := New(nil, Config{Clock: clock.System{}, Stall: time.Hour})
 		if l.state, l.reason = working, c.reason; c.reason != nil {
 			l.state = down
 		}
-		g := &Grant{acquire: &Call{state: c.before}, set: c.set}
+		g := &Grant{acquire: &Call{state: c.before}, acquireLink: c.acquireLink}
 		got := l.Restore(&Call{Op: &node.Op{Kind: node.OpAcquire}, Grant: g}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
 			t.Errorf("%s: Restore = %v with %d calls queued, want %v", name, got, len(l.queue), c.want)
@@ -129,7 +129,7 @@ func TestRejectedResendStillNeedsRelease(t *testing.T) {
 	reply := node.Reply{Vote: quorum.Unknown, Err: errors.New("OOM"), Nothing: true}
 	adjustResentReply(&op, &reply)
 	g.recordReply(&op, &reply, false, 0)
-	if g.state != there {
+	if g.state != maybeSet {
 		t.Error("grant is not marked as needing a release")
 	}
 }

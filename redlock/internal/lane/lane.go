@@ -49,29 +49,29 @@ var (
 // blocks: a lane that is down or stalled rejects calls immediately, and retries
 // rejected releases in the background. See also [Lane.Need]. It is safe for concurrent use.
 type Lane struct {
-	Config           // Late and Stall are guarded by mu
-	Node   node.Node // the node that receives the operations
-	born   clock.Instant
-	wake   chan struct{} // capacity 1; signals that there may be work
+	Config              // Late and Stall are guarded by mu
+	Node      node.Node // the node that receives the operations
+	createdAt clock.Instant
+	wake      chan struct{} // capacity 1; signals that there may be work
 
 	latency atomic.Int64 // round-trip time of the last flight, or else of the handshake
 
-	mu         sync.Mutex    // guards the fields up to abandoned, and all calls and grants
-	minTimeout time.Duration // shortest node timeout of any caller
-	cannotKill bool          // old connections cannot be killed, so their calls are not resent
-	queue      []*Call
-	dead       int            // number of withdrawn calls still in queue
-	backlog    map[string]int // for each key, the exclusive acquires that did not fit in the last flight
-	state      state
-	reason     error // why the lane is rejecting calls
-	flights    [MaxFlights]flight
-	oldest     clock.Instant // send time of the oldest outstanding flight, or zero
-	underway   int           // number of calls in outstanding flights
-	far        bool          // the node has high latency, so flights may overlap
-	cleanup    []*Grant
-	link       *link  // the most recent connection
-	closing    bool   // Close has been called
-	hangUp     func() // interrupts Run, whether it is serving, connecting or backing off
+	mu            sync.Mutex    // guards the fields up to abandoned, and all calls and grants
+	minTimeout    time.Duration // shortest node timeout of any caller
+	cannotKill    bool          // old connections cannot be killed, so their calls are not resent
+	queue         []*Call
+	withdrawn     int            // number of withdrawn calls still in queue
+	backlog       map[string]int // for each key, the exclusive acquires that did not fit in the last flight
+	state         state
+	reason        error // why the lane is rejecting calls
+	flights       [MaxFlights]flight
+	oldest        clock.Instant // send time of the oldest outstanding flight, or zero
+	callsInFlight int           // number of calls in outstanding flights
+	far           bool          // the node has high latency, so flights may overlap
+	cleanup       []*Grant
+	link          *link  // the most recent connection
+	closing       bool   // Close has been called
+	cancelRun     func() // interrupts Run, whether it is serving, connecting or backing off
 
 	lostAt    clock.Instant // when the lane was created, or last lost a lasting connection
 	neededAt  clock.Instant // time of the latest call of need, or zero
@@ -86,10 +86,10 @@ type Lane struct {
 	forgotten []*Grant // dropped from cleanup although their acquires may still run
 	abandoned bool     // Abandon has been called
 
-	begun chan struct{} // capacity 1; wakes watchForStall
+	stallWake chan struct{} // capacity 1; wakes watchForStall
 
 	// These fields are owned by the goroutine that calls Run.
-	before    node.Peer // peer of the most recent connection
+	lastPeer  node.Peer // peer of the most recent connection
 	successor node.Conn // next connection, opened while a reply was overdue
 
 	sendLock chan struct{} // capacity 1; held while building a flight; guards the fields below
@@ -125,13 +125,13 @@ const (
 	connecting state = iota // first connection in progress; calls are queued
 	down                    // calls are rejected
 	working
-	reconnecting // connection lost; calls are queued for the next one
-	summoned     // down, but calls are queued for an attempt to connect that has yet to start
-	retrying     // like summoned, but that attempt has started
+	reconnecting   // connection lost; calls are queued for the next one
+	retryRequested // down, but calls are queued for an attempt to connect that has yet to start
+	retrying       // like retryRequested, but that attempt has started
 )
 
-// isOnTrial reports whether calls are queued although the node counts as down.
-func (s state) isOnTrial() bool { return s == summoned || s == retrying }
+// awaitsRetry reports whether calls are queued although the node counts as down.
+func (s state) awaitsRetry() bool { return s == retryRequested || s == retrying }
 
 // New returns a lane for n. It does not connect until [Lane.Run] is called.
 func New(n node.Node, c Config) *Lane {
@@ -139,12 +139,12 @@ func New(n node.Node, c Config) *Lane {
 	return &Lane{
 		Config:     c,
 		Node:       n,
-		born:       now,
+		createdAt:  now,
 		lostAt:     now,
 		minTimeout: c.Late,
 		backlog:    make(map[string]int),
 		wake:       make(chan struct{}, 1),
-		begun:      make(chan struct{}, 1),
+		stallWake:  make(chan struct{}, 1),
 		sendLock:   make(chan struct{}, 1),
 		link:       &link{server: &server{}}, // placeholder until the first connection
 	}
@@ -163,27 +163,27 @@ func (l *Lane) Expect(nodeTimeout time.Duration) {
 // an unnecessary release. In that case, c is never sent.
 func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	l.mu.Lock()
-	var left []*Call
+	var rejected []*Call
 	g := c.Grant
 	if setsToken(c.Op) && g != nil {
 		g.acquire = c
 	}
 	release := c.Op.Kind == node.OpRelease && g != nil
-	if l.state == down && release && g.state == there {
+	if l.state == down && release && g.state == maybeSet {
 		l.need(now) // whatever the other nodes reply, the key must be deleted
 	}
 	err := l.rejectReason(now)
 	switch {
-	case release && g.state == never && g.acquire.state != queued:
+	case release && g.state == neverSet && g.acquire.state != queued:
 		c.state, err = unsent, errNeverHeld
 	case release && l.isLate(c.Op.Key, now) && l.dequeue(g.acquire):
 		c.state, err = unsent, ErrTakenBack
 	case c.Op.Kind == node.OpRelease && c.Op.Waiter != nil && l.backlog[c.Op.Key] > maxBacklog:
 		c.state, err = unsent, errBacklog // the waiter's entry expires instead
 	case err == nil:
-		if l.dead > MaxFlight && l.dead > len(l.queue)/2 {
+		if l.withdrawn > MaxFlight && l.withdrawn > len(l.queue)/2 {
 			l.queue = slices.DeleteFunc(l.queue, func(c *Call) bool { return c.state == unsent })
-			l.dead = 0
+			l.withdrawn = 0
 		}
 		c.state = queued
 		l.queue = append(l.queue, c)
@@ -195,10 +195,10 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 		if release {
 			l.scheduleCleanup(g, l.sinceStart(now))
 		}
-		left = l.rejectQueued(now)
+		rejected = l.rejectQueued(now)
 	}
 	l.mu.Unlock()
-	deliverReplies(left, err, now)
+	deliverReplies(rejected, err, now)
 	l.wakeUp()
 	return err
 }
@@ -207,7 +207,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 func (l *Lane) Standing(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.state.isOnTrial() {
+	if l.state.awaitsRetry() {
 		return l.reason
 	}
 	return l.rejectReason(now)
@@ -219,7 +219,7 @@ func (l *Lane) Disconnection(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state == connecting {
-		return fmt.Errorf("still connecting, with no reply for %v", node.Rounded(now.Lower(l.born)))
+		return fmt.Errorf("still connecting, with no reply for %v", node.Rounded(now.Lower(l.createdAt)))
 	}
 	return l.reason
 }
@@ -234,7 +234,7 @@ func (l *Lane) Silence(now clock.Instant) time.Duration {
 	defer l.mu.Unlock()
 	switch l.state {
 	case connecting:
-		return now.Lower(l.born)
+		return now.Lower(l.createdAt)
 	case reconnecting:
 		return now.Lower(l.since)
 	}
@@ -267,7 +267,7 @@ func (l *Lane) isLate(key string, now clock.Instant) bool {
 // must be held.
 func (l *Lane) rejectReason(now clock.Instant) error {
 	switch {
-	case l.state == down, (l.state == reconnecting || l.state.isOnTrial()) && now.Lower(l.since) > l.Stall:
+	case l.state == down, (l.state == reconnecting || l.state.awaitsRetry()) && now.Lower(l.since) > l.Stall:
 		return l.reason
 	case l.oldestFlightAge(now) > l.Stall:
 		return ErrStalled
@@ -279,7 +279,7 @@ func (l *Lane) rejectReason(now clock.Instant) error {
 // unavailable, and returns the failed calls for deliverReplies. l.mu must be
 // held.
 func (l *Lane) rejectQueued(now clock.Instant) []*Call {
-	var left []*Call
+	var rejected []*Call
 	for _, c := range l.queue {
 		switch c.state {
 		case unsent:
@@ -292,10 +292,10 @@ func (l *Lane) rejectQueued(now clock.Instant) []*Call {
 				l.scheduleCleanup(c.Grant, l.sinceStart(now))
 			}
 		}
-		left = append(left, c)
+		rejected = append(rejected, c)
 	}
-	l.queue, l.dead = nil, 0
-	return left
+	l.queue, l.withdrawn = nil, 0
+	return rejected
 }
 
 // Withdraw cancels a call whose reply is no longer needed. It reports whether
@@ -307,7 +307,7 @@ func (l *Lane) Withdraw(c *Call) bool {
 	if c.Op.Kind == node.OpRelease {
 		return false
 	}
-	c.over = true
+	c.noResend = true
 	return l.dequeue(c)
 }
 
@@ -316,9 +316,9 @@ func (l *Lane) Withdraw(c *Call) bool {
 func (l *Lane) dequeue(c *Call) bool {
 	if c.state == queued {
 		c.state = unsent // fillFlight skips it
-		l.dead++
+		l.withdrawn++
 		if c.Grant != nil && c == c.Grant.acquire {
-			c.Grant.state = never
+			c.Grant.state = neverSet
 		}
 	}
 	return c.state == unsent
@@ -363,7 +363,7 @@ func (l *Lane) HasConfirmed(g *Grant) bool {
 func (l *Lane) Leave(g *Grant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g.acquire.over = true
+	g.acquire.noResend = true
 	l.dequeue(g.acquire)
 }
 
@@ -373,7 +373,7 @@ func (l *Lane) Adopt(c *Call, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.state, c.reply = answered, &plainGrant
-	*c.Grant = Grant{acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
+	*c.Grant = Grant{acquire: c, state: maybeSet, ttl: c.Op.TTL, since: l.sinceStart(now)}
 }
 
 // wakeUp wakes the lane's goroutine.

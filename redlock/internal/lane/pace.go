@@ -55,7 +55,7 @@ func (l *Lane) need(now clock.Instant) {
 		return
 	}
 	if l.state == down && l.failsFast {
-		l.state, l.since = summoned, now
+		l.state, l.since = retryRequested, now
 	}
 	l.wakeUp()
 	l.wakeStallWatcher()
@@ -84,19 +84,20 @@ func idlePause(begun, now clock.Instant) time.Duration {
 	return MaxIdlePause - time.Duration(random.Int64N(int64(2*idleJitter))) - took
 }
 
-// pause waits until the next attempt to connect is due or ctx is done. That is after least
-// if the node is needed, and otherwise after idle if that is longer.
-func (l *Lane) pause(ctx context.Context, timer clock.Timer, least, idle time.Duration) {
+// pause waits until the next attempt to connect is due or ctx is done. That is after
+// minPause if the node is needed, and otherwise after unneededPause if that is longer.
+// In state retryRequested, the attempt is due at once.
+func (l *Lane) pause(ctx context.Context, timer clock.Timer, minPause, unneededPause time.Duration) {
 	begun := l.Clock.Now()
 	var length time.Duration // what the timer is set for
 	for {
 		now := l.Clock.Now()
 		l.mu.Lock()
-		next := least
-		if l.state == summoned {
+		next := minPause
+		if l.state == retryRequested {
 			next = 0
-		} else if length != least && !l.isNeeded(now) {
-			next = max(least, idle)
+		} else if length != minPause && !l.isNeeded(now) {
+			next = max(minPause, unneededPause)
 		}
 		l.mu.Unlock()
 		left := next - now.Lower(begun)

@@ -23,7 +23,7 @@ import (
 // causing the failures. Lane.mu must be held.
 func (c *Call) shouldResend(reply *node.Reply, err error) bool {
 	silent := reply.Vote == quorum.Unknown && errors.Is(err, reply.Err)
-	return silent && !c.cleanup && !c.again && !c.over
+	return silent && !c.cleanup && !c.resent && !c.noResend
 }
 
 // toleratesLateCopy reports whether c may be resent although the node may yet execute its
@@ -54,16 +54,16 @@ func IsCutOff(err error) bool {
 // front of the queue. Abandoned calls fail instead, as do those that must not run
 // twice if that connection could not be killed. resend returns the failed calls.
 // l.mu must be held.
-func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
-	var again []*Call
+func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Call) {
+	var resends []*Call
 	for _, c := range l.unanswered {
-		if f == atLarge && !c.toleratesLateCopy() || c.over {
+		if previous == unkillable && !c.toleratesLateCopy() || c.noResend {
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
-			given = append(given, c)
+			failed = append(failed, c)
 			continue
 		}
-		c.again = true
-		again = append(again, c)
+		c.resent = true
+		resends = append(resends, c)
 	}
 	l.unanswered = nil
 	for _, c := range l.queue {
@@ -71,8 +71,8 @@ func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // the acquire may run after this release
 		}
 	}
-	l.queue = append(again, l.queue...)
-	return given
+	l.queue = append(resends, l.queue...)
+	return failed
 }
 
 // MayRepeat reports whether g's acquire was sent twice and the node may still run
@@ -80,7 +80,7 @@ func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 func (l *Lane) MayRepeat(g *Grant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return g.acquire.again && g.acquire.Op.Kind == node.OpAcquire && g.maySetLater()
+	return g.acquire.resent && g.acquire.Op.Kind == node.OpAcquire && g.maySetLater()
 }
 
 // An idler is a Conn that can detect a disconnect while idle.
@@ -186,7 +186,7 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 		}
 		select {
 		case <-timer.C():
-		case <-l.begun:
+		case <-l.stallWake:
 		case <-ctx.Done():
 		}
 	}
@@ -207,7 +207,7 @@ func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 // wakeStallWatcher ends the current or next pause of watchForStall.
 func (l *Lane) wakeStallWatcher() {
 	select {
-	case l.begun <- struct{}{}:
+	case l.stallWake <- struct{}{}:
 	default:
 	}
 }
@@ -229,11 +229,11 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	if l.unwatched {
 		return oldest, 0
 	}
-	hasty := l.Late / 2
+	callerLimit := l.Late / 2
 	if !l.cannotKill {
-		hasty = min(hasty, max(l.minTimeout/2, minProbeDelay))
+		callerLimit = min(callerLimit, max(l.minTimeout/2, minProbeDelay))
 	}
-	usual = max(usual, hasty)
+	usual = max(usual, callerLimit)
 	limit := usual
 	if !l.served {
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
@@ -252,15 +252,15 @@ func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 // replaceLink records whether the previous connection's commands may still run,
 // creates the link for the new connection, and makes all cleanup releases due
 // immediately. l.mu must be held.
-func (l *Lane) replaceLink(left fate, restarted bool, now clock.Instant) {
-	l.link.fate, l.link.since = left, l.sinceStart(now)
+func (l *Lane) replaceLink(previous fate, restarted bool, now clock.Instant) {
+	l.link.fate, l.link.since = previous, l.sinceStart(now)
 	reached := l.link.server
-	if restarted && left == killed {
+	if restarted && previous == killed {
 		reached.ended = true // the restart also closed connections that could not be killed
 		reached = &server{}
 	}
 	l.link = &link{server: reached}
 	for _, g := range l.cleanup {
-		g.again = 0
+		g.retryAt = 0
 	}
 }
