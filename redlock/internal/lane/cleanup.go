@@ -38,10 +38,15 @@ func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 // retry with backoff if the outcome is unknown or a delayed acquire could still
 // set the key. l.mu must be held.
 func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) {
-	if g.inCleanup || vote != quorum.Unknown && !g.mayOutliveRelease() {
+	if g.inCleanup {
 		return
 	}
-	g.inCleanup, g.retryAt = true, at+min(50*time.Millisecond<<g.tries, time.Second)
+	keyMayRemain := vote == quorum.Unknown || g.mayOutliveRelease()
+	if !keyMayRemain {
+		return
+	}
+	g.inCleanup = true
+	g.retryAt = at + min(50*time.Millisecond<<g.tries, time.Second)
 	g.tries = min(g.tries+1, 5)
 	l.cleanup = append(l.cleanup, g)
 }
@@ -70,7 +75,10 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		unread := g.isUnread()
-		if unread && !l.closing || at <= g.latestExpiry(l.Drift) {
+		if unread && !l.closing {
+			return false
+		}
+		if at <= g.latestExpiry(l.Drift) {
 			return false
 		}
 		if unread {
@@ -107,15 +115,23 @@ func (l *Lane) Disown(g *Grant) {
 	l.disown(g)
 }
 
+// disown implements Disown. It returns false if the acquire has completed, so that
+// the caller must release any key itself. l.mu must be held.
 func (l *Lane) disown(g *Grant) (done bool) {
-	switch c := g.acquire; {
-	case c == nil, l.dequeue(c):
-	case c.state == sent:
-		g.unwanted, c.noResend = true, true // finishCall schedules the release
-	default:
-		return false
+	c := g.acquire
+	if c == nil {
+		return true
 	}
-	return true
+	neverSent := l.dequeue(c)
+	if neverSent {
+		return true
+	}
+	if c.state == sent {
+		g.unwanted = true // finishCall schedules the release
+		c.noResend = true
+		return true
+	}
+	return false
 }
 
 // Undo cancels g's acquire and releases any key that it has set or may still

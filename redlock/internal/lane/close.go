@@ -29,13 +29,21 @@ func (l *Lane) Abandon() {
 	l.Close()
 }
 
-// isDrained reports whether the lane is closing and has nothing left to do.
+// isDrained reports whether the lane has been abandoned, or is closing and has nothing
+// left to do.
 func (l *Lane) isDrained() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
-	return l.abandoned || l.closing && len(l.queue) == l.withdrawn && len(l.cleanup) == 0 && l.callsInFlight == 0 && len(l.unanswered) == 0
+	if l.abandoned {
+		return true
+	}
+	if !l.closing {
+		return false
+	}
+	queueEmpty := len(l.queue) == l.withdrawn
+	return queueEmpty && len(l.cleanup) == 0 && l.callsInFlight == 0 && len(l.unanswered) == 0
 }
 
 // A Lock identifies a lock token under one key.

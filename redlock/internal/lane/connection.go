@@ -136,16 +136,21 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	if l.state.awaitsRetry() {
 		l.state = reconnecting // the flights below may carry calls, whose replies must count
 	}
-	l.replaceLink(previous, l.lastPeer.RunID != peer.RunID, now)
+	restarted := l.lastPeer.RunID != peer.RunID
+	l.replaceLink(previous, restarted, now)
 	l.far = peer.RoundTrip >= farLatency
 	l.latency.Store(int64(peer.RoundTrip))
-	l.cannotKill = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.lastPeer.RunID && previous == unkillable
+	unidentified := peer.ID == 0 || peer.RunID == ""
+	killFailed := !restarted && previous == unkillable
+	l.cannotKill = unidentified || killFailed
 	failed := l.resend(previous, now)
 	l.mu.Unlock()
 	l.lastPeer = peer
 	deliverReplies(failed, nil, now)
 
-	for f := &l.flights[0]; l.nextWake() == 0; { // send cleanup releases before accepting new calls
+	// Send the cleanup releases that are due before accepting new calls.
+	f := &l.flights[0]
+	for l.nextWake() == 0 {
 		l.fillFlight(conn, f)
 		if err := l.send(ctx, conn, f); err != nil {
 			return err

@@ -160,14 +160,16 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	at := l.sinceStart(now)
 	l.mu.Lock()
 	latency := now.Lower(f.sentAt)
-	if l.latency.Store(int64(latency)); latency < farLatency+time.Duration(len(f.calls))*timePerOp {
+	l.latency.Store(int64(latency))
+	farThreshold := farLatency + time.Duration(len(f.calls))*timePerOp
+	if latency < farThreshold {
 		l.far = false
 	}
 	f.sentAt = clock.Instant{}
 	l.oldest = l.oldestSendTime()
 	l.callsInFlight -= len(f.calls)
 	l.served = l.served || err == nil
-	ended := f.calls[:0]
+	completed := f.calls[:0]
 	for i, c := range f.calls {
 		reply := &f.ops[i].Reply
 		if reply.Vote == quorum.Pending {
@@ -178,24 +180,24 @@ func (l *Lane) finishFlight(f *flight, err error) {
 			l.unanswered = append(l.unanswered, c)
 		} else {
 			l.finishCall(c, reply, err != nil, at)
-			ended = append(ended, c)
+			completed = append(completed, c)
 		}
 	}
-	waiting := l.closing || len(l.queue) > l.withdrawn || len(l.cleanup) > 0
+	hasWork := l.closing || len(l.queue) > l.withdrawn || len(l.cleanup) > 0
 	l.mu.Unlock()
-	deliverReplies(ended, nil, now)
+	deliverReplies(completed, nil, now)
 	f.reset()
-	if waiting {
+	if hasWork {
 		l.wakeUp() // this flight may have blocked other calls or shutdown
 	}
 }
 
-// finishCall records the final reply to c and schedules any cleanup. ended
+// finishCall records the final reply to c and schedules any cleanup. connFailed
 // indicates that the connection failed before all replies arrived. l.mu must be
 // held.
-func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Duration) {
+func (l *Lane) finishCall(c *Call, reply *node.Reply, connFailed bool, at time.Duration) {
 	c.state = answered
-	cutOff := ended && reply.Vote == quorum.Unknown
+	cutOff := connFailed && reply.Vote == quorum.Unknown
 	if c.resent && !c.firstHadNoEffect {
 		adjustResentReply(c.Op, reply)
 	}

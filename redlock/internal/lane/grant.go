@@ -134,19 +134,24 @@ func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
 // recordReply records the node's reply to op. cutOff indicates that the
 // connection failed before a reply arrived.
 func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
-	switch {
-	case op.Kind == node.OpRelease:
+	if op.Kind == node.OpRelease {
 		if reply.Vote != quorum.Unknown && !g.maySetLater() {
 			g.state = gone
 		}
-	case cutOff:
+		return
+	}
+	if cutOff {
+		return // op may still run, so its link must stay recorded
+	}
+	switch {
 	case op.Kind == node.OpExtend:
 		if g.extendLink != nil && g.extendLink.fate == open {
 			g.extendLink = nil
 		}
 		g.since = now
 	case setsToken(op):
-		g.acquireLink, g.since = nil, now
+		g.acquireLink = nil
+		g.since = now
 		if reply.Nothing {
 			g.state = neverSet
 		} else if reply.Vote == quorum.Denied {

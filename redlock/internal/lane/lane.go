@@ -266,8 +266,11 @@ func (l *Lane) isLate(key string, now clock.Instant) bool {
 // rejectReason returns the reason why the lane is rejecting calls, or nil. l.mu
 // must be held.
 func (l *Lane) rejectReason(now clock.Instant) error {
+	awaitsReconnect := l.state == reconnecting || l.state.awaitsRetry()
 	switch {
-	case l.state == down, (l.state == reconnecting || l.state.awaitsRetry()) && now.Lower(l.since) > l.Stall:
+	case l.state == down:
+		return l.reason
+	case awaitsReconnect && now.Lower(l.since) > l.Stall:
 		return l.reason
 	case l.oldestFlightAge(now) > l.Stall:
 		return ErrStalled

@@ -64,7 +64,10 @@ func (l *Lane) need(now clock.Instant) {
 // isNeeded reports whether the lane should make frequent attempts to connect. l.mu must be
 // held.
 func (l *Lane) isNeeded(now clock.Instant) bool {
-	if l.closing || now.Lower(l.lostAt) < IdlePause || !l.neededAt.IsZero() && now.Lower(l.neededAt) < IdlePause {
+	if l.closing || now.Lower(l.lostAt) < IdlePause {
+		return true
+	}
+	if !l.neededAt.IsZero() && now.Lower(l.neededAt) < IdlePause {
 		return true
 	}
 	// A key whose acquire got no reply stays in the list for as long as the node is down.

@@ -57,7 +57,8 @@ func IsCutOff(err error) bool {
 func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Call) {
 	var resends []*Call
 	for _, c := range l.unanswered {
-		if previous == unkillable && !c.toleratesLateCopy() || c.noResend {
+		unsafeToResend := previous == unkillable && !c.toleratesLateCopy()
+		if unsafeToResend || c.noResend {
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
 			failed = append(failed, c)
 			continue
