@@ -37,8 +37,10 @@ func (l *Lane) Run(ctx context.Context) {
 		if err == nil || l.isDrained() {
 			return
 		}
-		if minPause, idle := l.markDisconnected(err, begun, ctx.Err() != nil); minPause > 0 {
-			l.pause(ctx, timer, minPause, idle)
+		stopping := ctx.Err() != nil
+		minPause, unneededPause := l.markDisconnected(err, begun, stopping)
+		if minPause > 0 {
+			l.pause(ctx, timer, minPause, unneededPause)
 		}
 		if ctx.Err() != nil {
 			l.markDisconnected(err, begun, true) // calls may have been queued for the next attempt
@@ -284,55 +286,95 @@ func (l *Lane) markConnected() {
 	l.Changed(true, nil)
 }
 
-// markDisconnected records the failure of the connection that was attempted at
-// begun, and returns the arguments for pause. If a working connection was lost, or
-// the lane was retryRequested during the attempt, they are zero and queued calls are kept.
-// Otherwise those fail. cut indicates that the lane will not reconnect.
-func (l *Lane) markDisconnected(err error, begun clock.Instant, cut bool) (minPause, idle time.Duration) {
+// markDisconnected records that err has ended a connection or an attempt to connect.
+// begun is when that attempt started. stopping indicates that Run will not connect
+// again. Only Run's goroutine may call it, and l.mu must not be held.
+//
+// In two cases, neither of which applies when stopping, the lane keeps its calls and
+// both results are zero, so that Run connects again at once:
+//   - The lane was working, and this is not the second or a later short-lived
+//     connection in a row. It enters state reconnecting.
+//   - A retry was requested during the attempt, and the failure sets l.failsFast.
+//     The lane stays in state retryRequested.
+//
+// Otherwise the lane enters state down, and its queued and unanswered calls fail. The
+// results are then the arguments for pause: Run waits for minPause if the node is needed,
+// and for the longer of the two if it is not.
+//
+// markDisconnected calls Config.Changed if the lane was connecting or working, or if
+// err bars the node and the previous failure did not.
+func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (minPause, unneededPause time.Duration) {
 	now := l.Clock.Now()
 	reason := err
 	barred := isBarred(err)
 	if !barred {
 		reason = fmt.Errorf("not connected: %w", err)
 	}
+
 	l.mu.Lock()
-	was := l.state
-	// Report that a node is ineligible even if it was already reported as down.
-	news := was == connecting || was == working || barred && !isBarred(l.reason)
-	reconnects := was == working && !cut
-	if reconnects {
-		again := l.shortLived
-		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
-		reconnects = !again || !l.shortLived // back off if the node drops every connection
+	previous := l.state
+	alreadyReportedDown := previous != connecting && previous != working
+	newlyBarred := barred && !isBarred(l.reason)
+	next := down
+	if previous == working {
+		next = l.recordConnectionLoss(now, stopping)
 	}
-	if was == working && !l.shortLived {
-		l.lostAt = now
+	longOutage := l.IsOutage != nil && l.IsOutage(err) && now.Lower(l.lostAt) > briefOutage
+	unlikelyToRecoverSoon := barred || longOutage
+	l.failsFast = !unlikelyToRecoverSoon && !stopping && now.Lower(begun) < slowFailure
+	if previous == retryRequested && l.failsFast {
+		// The failed attempt began before the request, and the node may have returned since.
+		next = retryRequested
 	}
-	l.state, l.reason, l.since = down, reason, now
-	lasting := l.IsOutage != nil && l.IsOutage(err) && now.Lower(l.lostAt) > briefOutage
-	l.failsFast = !barred && !lasting && !cut && now.Lower(begun) < slowFailure
-	var left []*Call
-	switch {
-	case reconnects:
-		l.state = reconnecting
-	case was == retryRequested && l.failsFast: // the node may have returned since the attempt began
-		l.state, reconnects = retryRequested, true
-	default:
-		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // no connection is available for resending
-		left = l.rejectQueued(now)
+	l.state = next
+	l.reason = reason
+	l.since = now
+	var failed []*Call
+	if next == down {
+		// There is no connection to resend the unanswered calls on, so they fail too.
+		l.queue = append(l.unanswered, l.queue...)
+		l.unanswered = nil
+		failed = l.rejectQueued(now)
 	}
 	l.mu.Unlock()
-	deliverReplies(left, reason, now)
-	if news {
+
+	deliverReplies(failed, reason, now)
+	if !alreadyReportedDown || newlyBarred {
 		l.Changed(false, err)
 	}
-	switch {
-	case reconnects:
+
+	if next != down {
 		return 0, 0
-	case barred, lasting:
+	}
+	if unlikelyToRecoverSoon {
 		return BarredPause, 0
-	case was == down || was.awaitsRetry():
+	}
+	repeatedFailure := previous == down || previous.awaitsRetry()
+	if repeatedFailure {
 		return LaterPause, idlePause(begun, now)
 	}
 	return FirstPause, idlePause(begun, now)
+}
+
+// recordConnectionLoss updates l.shortLived and l.lostAt for a working lane whose
+// connection has ended at now. It returns the next state: down if Run is stopping or if
+// both this connection and the previous one were short-lived, and otherwise reconnecting.
+// l.mu must be held.
+//
+// A connection is short-lived if it failed within LaterPause without completing a flight,
+// unless watchForStall has replaced it.
+func (l *Lane) recordConnectionLoss(now clock.Instant, stopping bool) state {
+	previousShortLived := l.shortLived
+	if !stopping {
+		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
+	}
+	if !l.shortLived {
+		l.lostAt = now
+	}
+	// Without a pause, a node that drops every connection would cause a busy loop.
+	dropsConnections := previousShortLived && l.shortLived
+	if stopping || dropsConnections {
+		return down
+	}
+	return reconnecting
 }

@@ -73,9 +73,13 @@ type Lane struct {
 	closing       bool   // Close has been called
 	cancelRun     func() // interrupts Run, whether it is serving, connecting or backing off
 
-	lostAt    clock.Instant // when the lane was created, or last lost a lasting connection
-	neededAt  clock.Instant // time of the latest call of need, or zero
-	failsFast bool          // the latest attempt to connect failed quickly, the node is not barred, and Run will try again
+	lostAt   clock.Instant // when the lane was created, or last lost a lasting connection
+	neededAt clock.Instant // time of the latest call of need, or zero
+
+	// failsFast allows need to request an immediate retry. It is set if the latest failure
+	// came within slowFailure of the start of its attempt to connect, the node is neither
+	// barred nor in an outage longer than briefOutage, and Run will try again.
+	failsFast bool
 
 	since      clock.Instant // when the state began
 	served     bool          // a flight has completed on this connection
