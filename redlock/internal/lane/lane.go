@@ -81,7 +81,7 @@ type Lane struct {
 	// barred nor in an outage longer than briefOutage, and Run will try again.
 	failsFast bool
 
-	since      clock.Instant // when the state began
+	since      clock.Instant // time of the latest transition, other than by beginAttempt or resume
 	served     bool          // a flight has completed on this connection
 	shortLived bool          // the previous connection failed quickly, without completing a flight
 	unanswered []*Call       // calls interrupted by a connection failure; see resend
@@ -123,15 +123,67 @@ type Config struct {
 	Changed func(up bool, why error)
 }
 
+// A state describes a lane's connection, and determines what Submit does with a call:
+//
+//	state           meaning                                      a submitted call is
+//	connecting      the first attempt to connect has not ended   queued
+//	working         the lane is connected                        queued and sent
+//	reconnecting    a connection is being replaced or resumed    queued
+//	down            Run is pausing or attempting to connect      rejected
+//	retryRequested  calls await an attempt that has not started  queued
+//	retrying        that attempt has started                     queued
+//
+// Config.Stall limits the queuing, without a change of state; see rejectReason. In
+// reconnecting, retryRequested and retrying, calls are rejected once Lane.since is older
+// than that. In every state, they are rejected while a flight is older than that. Such a
+// rejection also fails all queued calls, as does every transition to down. A rejected or
+// failed release becomes a cleanup release if the node may have its key. In retryRequested
+// and retrying, Standing reports the node as down although calls are queued. In any state,
+// Submit may drop a release that is unnecessary.
+//
+// A lane starts in connecting, and never returns to it. These are all the transitions,
+// by the function that makes them while holding Lane.mu:
+//
+//	need
+//	  down → retryRequested
+//	    Need was called, or Submit got a release of a key that the node may have.
+//	    Lane.failsFast must be set, and need must not have run within LaterPause.
+//
+//	beginAttempt
+//	  retryRequested → retrying
+//	    Run starts an attempt to connect. It leaves other states unchanged.
+//
+//	resume
+//	  retryRequested, retrying → reconnecting
+//	    A new connection has been admitted, and killPrevious returned no error.
+//
+//	markConnected
+//	  connecting, reconnecting, down, retryRequested → working
+//	    resume has sent the cleanup releases that were due. The state is
+//	    retryRequested only if need ran meanwhile.
+//
+//	markDisconnected
+//	  working → reconnecting
+//	    The connection failed, or watchForStall replaced it.
+//	  working → down
+//	    Instead, if both it and the previous connection were short-lived.
+//	  retryRequested → retryRequested
+//	    An attempt that began before the request failed, and set Lane.failsFast.
+//	  connecting, reconnecting, down, retryRequested, retrying → down
+//	    Any other attempt failed.
+//	  any state → down
+//	    Run's context is done. This takes precedence over the cases above.
+//
+// Closing is not a state: once the lane is drained, Run can return in any state.
 type state uint8
 
 const (
-	connecting state = iota // first connection in progress; calls are queued
-	down                    // calls are rejected
+	connecting state = iota
+	down
 	working
-	reconnecting   // connection lost; calls are queued for the next one
-	retryRequested // down, but calls are queued for an attempt to connect that has yet to start
-	retrying       // like retryRequested, but that attempt has started
+	reconnecting
+	retryRequested
+	retrying
 )
 
 // awaitsRetry reports whether calls are queued although the node counts as down.
