@@ -23,14 +23,20 @@ func (r *Round) markAbsent(i int) {
 	r.records[i].absent, r.anyAbsent = true, true
 }
 
-// askAbsent waits for the other nodes, and asks the absent ones if that yields no quorum.
-// It leaves them half of the timeout, in case one of the others hangs.
-func (r *Round) askAbsent(ctx context.Context) {
+// retryAbsent waits for the other nodes, and then submits the call again to the absent
+// nodes whose lanes accept it. It waits for at most half of the timeout, to leave them time
+// in case one of the others hangs. The nodes stay absent if the round has reached its goal
+// without an outcome, if it has a quorum, or if ctx is done.
+func (r *Round) retryAbsent(ctx context.Context) {
 	r.await(ctx, r.timeout/2)
 	r.mu.Lock()
-	outcome, reached := r.ballot.Outcome(), r.reachedGoal()
+	outcome := r.ballot.Outcome()
+	reached := r.reachedGoal()
 	r.mu.Unlock()
-	if outcome == quorum.Open && reached || r.hasQuorum(outcome) || ctx.Err() != nil {
+	if outcome == quorum.Open && reached {
+		return // a majority has voted, and awaitSplit decides how long to wait for the rest
+	}
+	if r.hasQuorum(outcome) || ctx.Err() != nil {
 		return
 	}
 	accepting := r.needAbsent()
@@ -53,8 +59,8 @@ func (r *Round) hasQuorum(outcome quorum.Outcome) bool {
 	return r.nodes.CanFormQuorum(r.nodes.clock.Now())
 }
 
-// needAbsent tells the lanes of the absent nodes that they are needed. It returns the
-// nodes that now accept calls.
+// needAbsent tells the lanes of the absent nodes that they are needed, and clears the
+// marks of markAbsent. It returns the nodes that now accept calls.
 func (r *Round) needAbsent() (accepting []int) {
 	r.anyAbsent = false
 	for i, l := range r.nodes.lanes {

@@ -124,12 +124,13 @@ func (r *Round) readCounters(ctx context.Context) fence.Token {
 		}
 	}
 	_, votes := read.Wait(ctx)
-	at := make(map[fence.Token]int)
+	nodesWith := make(map[fence.Token]int)
 	for _, v := range votes {
 		if v.Reply.Vote != quorum.Granted {
 			continue
 		}
-		if at[v.Reply.Fence]++; at[v.Reply.Fence] >= quorum.Majority(len(votes)) {
+		nodesWith[v.Reply.Fence]++
+		if nodesWith[v.Reply.Fence] >= quorum.Majority(len(votes)) {
 			return v.Reply.Fence
 		}
 	}

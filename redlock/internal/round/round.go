@@ -184,7 +184,8 @@ func perNode[T any](n *Nodes, inline *[inlineNodes]T) []T {
 
 // send queues the call for node i.
 func (r *Round) send(i int) {
-	switch err := r.nodes.lanes[i].Submit(&r.calls[i], r.start); {
+	err := r.nodes.lanes[i].Submit(&r.calls[i], r.start)
+	switch {
 	case err == lane.ErrTakenBack:
 		r.deferVote(i)
 	case err != nil:
@@ -229,18 +230,22 @@ func (r *Round) deliver(i int, reply *node.Reply, now clock.Instant) {
 	case quorum.Denied:
 		quarantined = r.nodes.voters.Forgotten(i, r.start, now)
 	}
-	if vote, err := protocol.Count(r.calls[i].Op, reply, quarantined); vote != reply.Vote || err != nil && reply.Err == nil {
-		counted := *reply
-		counted.Vote, counted.Err, counted.Nothing = vote, err, reply.Vote == quorum.Denied
+	vote, err := protocol.Count(r.calls[i].Op, reply, quarantined)
+	addsError := err != nil && reply.Err == nil
+	if vote != reply.Vote || addsError {
+		counted := *reply // reply is read-only
+		counted.Vote = vote
+		counted.Err = err
+		counted.Nothing = reply.Vote == quorum.Denied
 		reply = &counted
 	}
 	r.mu.Lock()
 	r.records[i].received = true
 	r.countVote(i, reply, now.Lower(r.start))
-	follow := r.replyHook
+	hook := r.replyHook
 	r.mu.Unlock()
-	if follow != nil {
-		follow(i, *reply)
+	if hook != nil {
+		hook(i, *reply)
 	}
 }
 
@@ -260,16 +265,16 @@ func (r *Round) countVote(i int, reply *node.Reply, rtt time.Duration) {
 // that of [Round.AgreeOnFence]. A nil f stops further calls. If the round is staged,
 // call OnReply only after Wait.
 func (r *Round) OnReply(f func(i int, reply node.Reply)) {
-	var came []int
+	var replied []int
 	r.mu.Lock()
 	r.replyHook = f
 	for i := range r.calls {
 		if f != nil && r.records[i].received {
-			came = append(came, i)
+			replied = append(replied, i)
 		}
 	}
 	r.mu.Unlock()
-	for _, i := range came {
+	for _, i := range replied {
 		f(i, *r.records[i].reply) // a received reply never changes, so mu is not needed
 	}
 }

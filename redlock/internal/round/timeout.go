@@ -120,7 +120,8 @@ func (s *timeouts) wakeDue(at time.Duration) time.Duration {
 	for ; w != &s.ring && w.due <= at; w = w.next {
 		w.wake()
 	}
-	if s.next = w.due; w == &s.ring {
+	s.next = w.due // zero if w is the sentinel
+	if w == &s.ring {
 		return 0
 	}
 	return w.due - at

@@ -30,7 +30,7 @@ const (
 func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
 	firstDenied := r.staging != atOnce && r.awaitFirst(ctx) == quorum.Denied
 	if r.anyAbsent {
-		r.askAbsent(ctx)
+		r.retryAbsent(ctx)
 	}
 	r.await(ctx, r.timeout)
 	if r.goal == HeldOrSplit && r.IsSplit() {
@@ -66,16 +66,18 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	timer.Stop()
 	r.OnReply(nil)
 	vote := r.vote(first)
-	proceeds := vote == quorum.Granted || vote == quorum.Pending && r.staging == afterGrantOrDelay
+	bypassesSlowFirst := vote == quorum.Pending && r.staging == afterGrantOrDelay
+	proceeds := vote == quorum.Granted || bypassesSlowFirst
 	if proceeds {
 		r.timeout += clock.Now().Lower(r.start)
 	}
 	for i := range r.calls {
-		switch {
-		case i == first:
-		case proceeds:
+		if i == first {
+			continue
+		}
+		if proceeds {
 			r.send(i)
-		default:
+		} else {
 			r.skip(i, ErrNotAsked)
 		}
 	}
@@ -175,7 +177,8 @@ func (r *Round) wakeWaiter() {
 // finish ends the wait for the round, and returns the results of Wait.
 func (r *Round) finish() (quorum.Outcome, []Vote) {
 	r.mu.Lock()
-	if !r.reachedGoal() || r.deferred > 0 && r.ballot.Outcome() == quorum.Open {
+	needsDeferredVotes := r.deferred > 0 && r.ballot.Outcome() == quorum.Open
+	if !r.reachedGoal() || needsDeferredVotes {
 		r.mu.Unlock() // a lane's mutex comes first
 		r.countMissingVotes()
 		r.mu.Lock()
