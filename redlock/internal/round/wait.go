@@ -22,32 +22,59 @@ const (
 )
 
 // Wait waits until the round reaches its goal or times out, ctx is done, [Spec.Stop]
-// is closed, or [Nodes.Interrupt] is called. If the round is undecided, Wait withdraws
-// unsent operations other than releases, and counts missing replies as unknown.
+// is closed, or [Nodes.Interrupt] is called (see [Spec.Uninterrupted]). If the goal has
+// not been reached by then, Wait withdraws unsent operations other than releases, which
+// count as Unsent, and counts the other missing replies as Unknown.
 //
-// It returns the final outcome and the votes. The votes of a round that has won are
-// nil, unless the goal is AllVoted.
+// Wait may also send the operation: to the remaining nodes of a staged round, and, if the
+// others yield no quorum, to the absent nodes, whose lanes have rejected it.
+//
+// It returns the final outcome and each node's vote. The votes of a round that has won are
+// nil, unless the goal is AllVoted. A staged round that ends because its first node denies
+// is Refused. Only one goroutine may call Wait, and r.mu must not be held.
 func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
-	firstDenied := r.staging != atOnce && r.awaitFirst(ctx) == quorum.Denied
+	firstDenied := false
+	if r.staging != atOnce {
+		firstVote := r.awaitFirst(ctx)
+		firstDenied = firstVote == quorum.Denied
+	}
 	if r.anyAbsent {
 		r.retryAbsent(ctx)
 	}
 	r.await(ctx, r.timeout)
-	if r.goal == HeldOrSplit && r.IsSplit() {
+	if r.hasUnawaitedSplit() {
 		r.awaitSplit(ctx)
 	}
+
 	outcome, votes := r.finish()
 	if firstDenied {
+		// The other nodes were skipped, which the ballot takes for a lack of replies.
 		outcome = quorum.Refused
 	}
-	if r.anyAbsent && (outcome == quorum.Short || outcome == quorum.Refused && r.goal == HeldOrSplit && r.IsSplit()) {
-		r.needAbsent() // for the retry
+	if r.anyAbsent && r.nextRoundNeedsAbsent(outcome) {
+		// It is too late for this round, but the lanes can reconnect for the caller's retry.
+		r.needAbsent()
 	}
 	return outcome, votes
 }
 
-// awaitFirst waits for the first node of a staged round, and then sends the round to
-// the other nodes if that node grants or is slow. It returns the first node's vote.
+// hasUnawaitedSplit reports whether the goal is HeldOrSplit and the votes so far are split.
+// It is always false after awaitSplit, which changes the goal.
+func (r *Round) hasUnawaitedSplit() bool { return r.goal == HeldOrSplit && r.IsSplit() }
+
+// nextRoundNeedsAbsent reports whether the absent nodes are needed for a retry of a round
+// that has finished with the given outcome.
+func (r *Round) nextRoundNeedsAbsent(outcome quorum.Outcome) bool {
+	if outcome == quorum.Refused {
+		return r.hasUnawaitedSplit()
+	}
+	return outcome == quorum.Short
+}
+
+// awaitFirst waits for the first node of a staged round, and returns its vote, which is
+// Pending if it has not replied. If that node grants, or is Pending without
+// [Spec.NeedsFirst], awaitFirst sends the round to the other nodes and extends r.timeout by
+// the time spent. Otherwise it skips them, so that they count as Unsent.
 func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	clock, first := r.nodes.clock, int(r.first)
 	answered := make(chan struct{})
@@ -84,7 +111,8 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	return vote
 }
 
-// awaitSplit waits for more votes on an acquire that is split so far.
+// awaitSplit waits for more votes on an acquire that is split so far, for as long as
+// [split.Wait] allows. It leaves the goal at Decided.
 func (r *Round) awaitSplit(ctx context.Context) {
 	wait := split.Wait{
 		Previous: r.claim.previous, NodeTimeout: r.claim.nodeTimeout,
