@@ -22,15 +22,19 @@ const AllNodes = -1
 type Contenders struct {
 	Failures int // argument for the next call to Config.Backoff
 
-	key      string   // the key as stored on the nodes
-	staged   bool     // the next attempt tries one node first
-	failing  uint16   // one bit for each node whose latest reply was an error or missing
-	holders  []string // from the latest attempt that reported a holder
-	seen     []string // the holder that each node has reported most recently
-	lasting  uint16   // one bit for each node whose latest two votes reported the same holder
-	attempts int      // number of failed attempts
-	passed   int      // number of holder changes observed
-	same     int      // attempts that have seen the current holder again
+	key      string // the key as stored on the nodes
+	staged   bool   // the next attempt tries one node first
+	attempts int    // number of failed attempts
+
+	// The state of each node. The sets have one bit for each.
+	failing     uint16   // nodes that have failed, and have not voted since
+	sameHolder  uint16   // nodes whose latest two votes reported the same holder
+	nodeHolders []string // the holder in each node's latest vote, or ""
+
+	// The history of the key. Attempts in which no node reported a holder do not count.
+	attemptHolders   []string // the holder that each node reported to the latest attempt, or ""
+	holderChanges    int      // number of attempts that have observed a change
+	pollsSinceChange int      // number of attempts after the latest of those, or of all if there is none
 }
 
 // A Reply is what an attempt has learned about one node. It is zero if the attempt did
@@ -41,13 +45,17 @@ type Reply struct {
 	Holder string // digest of the token that it reported, or ""
 }
 
-// Limits on Failures while the lock keeps changing holders. With the default
-// backoff, a waiter pauses for up to 32 ms after one change, and up to 8 ms
-// after many.
+// While the lock keeps changing holders, the limit on Failures is baseFailureLimit minus
+// the number of changes, but at least minFailureLimit. With the default backoff, a waiter
+// pauses for up to 32 ms after one change, and up to 8 ms after many.
 const (
-	patient = 5
-	eager   = 2
+	baseFailureLimit = 5
+	minFailureLimit  = 2
 )
+
+// allNodesInterval is the number of holder changes, or of attempts that see no change,
+// after which a waiter that tries one node first contacts all nodes once.
+const allNodesInterval = 8
 
 // pollsPerStep is how many attempts must see the same holder for the limit on
 // Failures to rise by one. With the default backoff, a waiter's longest pause
@@ -61,14 +69,17 @@ func NewContenders(key string) Contenders { return Contenders{key: key, Failures
 
 // Expect assumes that the key is contended: the next attempt tries a single
 // node first, and the backoff skips its shortest delays.
-func (r *Contenders) Expect() { r.staged, r.Failures = true, patient-2 }
+func (r *Contenders) Expect() {
+	r.staged = true
+	r.Failures = baseFailureLimit - 2
+}
 
 // Blocker returns a node that keeps reporting the same holder, if the other nodes that reply
 // promptly are no majority. An attempt cannot succeed until that node grants, and would only
 // take the nodes on which the holder must restore its key. There is no blocker while too few
 // nodes can vote, so that an attempt reports the outage.
 func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (node int, ok bool) {
-	if r.lasting == 0 {
+	if r.sameHolder == 0 {
 		return 0, false
 	}
 	var voters, prompt uint16
@@ -83,7 +94,7 @@ func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (nod
 	majority, start := quorum.Majority(nodes), FirstNode(r.key, nodes)
 	for i := range nodes {
 		n := (start + i) % nodes
-		if r.lasting&voters&(1<<n) != 0 && bits.OnesCount16(voters) >= majority && bits.OnesCount16(prompt&^(1<<n)) < majority {
+		if r.sameHolder&voters&(1<<n) != 0 && bits.OnesCount16(voters) >= majority && bits.OnesCount16(prompt&^(1<<n)) < majority {
 			return n, true
 		}
 	}
@@ -105,7 +116,7 @@ func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
 	switch spare := voters - quorum.Majority(nodes); {
 	case spare >= 0 && r.staged:
 		return first
-	case spare == 0 && r.same < bareRepeats && (r.attempts+1)%bareCheck != 0:
+	case spare == 0 && r.pollsSinceChange < bareRepeats && (r.attempts+1)%bareCheck != 0:
 		// Every vote is needed. The first node's denial is then final, and an attempt on
 		// the others could only defeat the competitor that has that node.
 		return first
@@ -128,53 +139,90 @@ func FirstNode(key string, nodes int) int {
 	return int(h.Sum32() % uint32(nodes))
 }
 
-// Learn updates r after a failed attempt. If too few nodes can vote, the next attempt
-// contacts all of them, because a single node cannot reveal a missing quorum.
+// Learn updates r after a failed attempt. replies has one element for each node. Learn
+// sets Failures, which determines the next pause, and decides whether the next attempt is
+// staged, that is, tries one node first. [Contenders.First] can overrule that decision.
 //
-// Each call increments Failures. While the lock keeps changing holders,
-// Failures is capped, and the cap drops with each change so that long-time
-// waiters do not starve.
+// By default, Failures rises by one and the next attempt is not staged. That suits an
+// outage, or a key that stays with one holder. The exceptions need a reply that names a
+// holder:
+//
+//   - The holder has changed. Failures is then limited, and the limit drops with each
+//     change so that long-time waiters do not starve.
+//   - The holder has not changed now but has before, and the nodes that did not fail are
+//     a majority. The limit then rises slowly for as long as the holder stays.
+//
+// In both cases the next attempt is staged, except once in each allNodesInterval. It is
+// never staged if this attempt's failures leave no majority, because a single node cannot
+// reveal a missing quorum.
 func (r *Contenders) Learn(replies []Reply) {
+	r.attempts++
 	r.Failures++
-	r.staged, r.attempts = false, r.attempts+1
-	holders, failed := make([]string, len(replies)), 0
-	if r.seen == nil {
-		r.seen = make([]string, len(replies))
-	}
-	for i, reply := range replies {
-		switch holders[i] = reply.Holder; {
-		case reply.Failed:
-			r.failing, failed = r.failing|1<<i, failed+1
-		case reply.Voted:
-			r.failing, r.lasting = r.failing&^(1<<i), r.lasting&^(1<<i)
-			if reply.Holder != "" && reply.Holder == r.seen[i] {
-				r.lasting |= 1 << i
-			}
-			r.seen[i] = reply.Holder
-		}
-	}
-	if slices.Max(holders) == "" {
+	r.staged = false
+
+	holders, failed := r.recordReplies(replies)
+	sawHolder := slices.ContainsFunc(holders, func(holder string) bool { return holder != "" })
+	if !sawHolder {
 		return
 	}
-	enough := len(replies)-failed >= quorum.Majority(len(replies))
-	switch r.same++; {
-	case holderChanged(r.holders, holders, FirstNode(r.key, len(holders))):
-		r.passed, r.same = r.passed+1, 0
-		r.Failures = min(r.Failures, max(eager, patient-r.passed))
-		r.staged = enough && r.passed%8 != 0 // periodically contact all nodes to check the quorum
-	case r.passed > 0 && enough:
-		r.Failures = min(r.Failures, max(eager+1, patient-r.passed)+r.same/pollsPerStep)
-		// Contact all nodes only occasionally, because that can split the
-		// vote of a competitor that is still acquiring. It is needed
-		// because the reported token may be a stale one that only this node
-		// has.
-		r.staged = r.same%8 != 0
+	quorumPossible := len(replies)-failed >= quorum.Majority(len(replies))
+	changed := holderChanged(r.attemptHolders, holders, FirstNode(r.key, len(holders)))
+	r.attemptHolders = holders
+
+	if changed {
+		r.holderChanges++
+		r.pollsSinceChange = 0
+		limit := max(minFailureLimit, baseFailureLimit-r.holderChanges)
+		r.Failures = min(r.Failures, limit)
+		quorumCheckDue := r.holderChanges%allNodesInterval == 0
+		r.staged = quorumPossible && !quorumCheckDue
+		return
 	}
-	r.holders = holders
+
+	r.pollsSinceChange++
+	if r.holderChanges == 0 || !quorumPossible {
+		return
+	}
+	limit := max(minFailureLimit+1, baseFailureLimit-r.holderChanges)
+	limit += r.pollsSinceChange / pollsPerStep
+	r.Failures = min(r.Failures, limit)
+	// The reported lock token may be a stale one that only the first node has. Check the
+	// others only occasionally, because that can split the vote of a competitor that is
+	// still acquiring.
+	staleCheckDue := r.pollsSinceChange%allNodesInterval == 0
+	r.staged = !staleCheckDue
+}
+
+// recordReplies updates the state of each node that has voted or failed. It returns the
+// holder in each reply, and the number of replies that are failures.
+func (r *Contenders) recordReplies(replies []Reply) (holders []string, failed int) {
+	if r.nodeHolders == nil {
+		r.nodeHolders = make([]string, len(replies))
+	}
+	holders = make([]string, len(replies))
+	for i, reply := range replies {
+		holders[i] = reply.Holder
+		bit := uint16(1) << i
+		switch {
+		case reply.Failed:
+			r.failing |= bit
+			failed++
+		case reply.Voted:
+			r.failing &^= bit
+			if reply.Holder != "" && reply.Holder == r.nodeHolders[i] {
+				r.sameHolder |= bit
+			} else {
+				r.sameHolder &^= bit
+			}
+			r.nodeHolders[i] = reply.Holder
+		}
+	}
+	return holders, failed
 }
 
 // holderChanged reports whether the holder differs between two attempts, according
-// to the first node, counting from index first, that reported one to both.
+// to the first node, counting from index first, that reported one to both. It reports
+// false if there is no such node, as when before is nil.
 //
 // Two nodes are never compared, because one may have a stale token. Nor can the node
 // be fixed in advance: an attempt ends once a majority has denied it, so the nodes

@@ -29,8 +29,8 @@ func TestContendersCountHolderChanges(t *testing.T) {
 			}
 			c.Learn(holders)
 		}
-		if c.passed != test.want {
-			t.Errorf("%s: %d holder changes, want %d", test.name, c.passed, test.want)
+		if c.holderChanges != test.want {
+			t.Errorf("%s: %d holder changes, want %d", test.name, c.holderChanges, test.want)
 		}
 	}
 }
