@@ -91,10 +91,16 @@ func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (nod
 			prompt |= 1 << i
 		}
 	}
-	majority, start := quorum.Majority(nodes), FirstNode(r.key, nodes)
+	majority := quorum.Majority(nodes)
+	if bits.OnesCount16(voters) < majority {
+		return 0, false
+	}
+	candidates := r.sameHolder & voters
+	start := FirstNode(r.key, nodes)
 	for i := range nodes {
 		n := (start + i) % nodes
-		if r.sameHolder&voters&(1<<n) != 0 && bits.OnesCount16(voters) >= majority && bits.OnesCount16(prompt&^(1<<n)) < majority {
+		promptOthers := bits.OnesCount16(prompt &^ (1 << n))
+		if candidates&(1<<n) != 0 && promptOthers < majority {
 			return n, true
 		}
 	}
@@ -105,18 +111,25 @@ func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (nod
 // It is the first from [FirstNode] on that can vote, so competitors agree on it as long
 // as they see the same faults.
 func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
-	start, first, voters := FirstNode(r.key, nodes), AllNodes, 0
+	start := FirstNode(r.key, nodes)
+	first := AllNodes
+	voters := 0
 	for i := range nodes {
-		if n := (start + i) % nodes; r.failing&(1<<n) == 0 && canVote(n) {
-			if voters++; voters == 1 {
-				first = n
-			}
+		n := (start + i) % nodes
+		if r.failing&(1<<n) != 0 || !canVote(n) {
+			continue
 		}
+		if first == AllNodes {
+			first = n
+		}
+		voters++
 	}
-	switch spare := voters - quorum.Majority(nodes); {
-	case spare >= 0 && r.staged:
+	majority := quorum.Majority(nodes)
+	checkDue := (r.attempts+1)%bareMajorityInterval == 0
+	switch {
+	case voters >= majority && r.staged:
 		return first
-	case spare == 0 && r.pollsSinceChange < bareRepeats && (r.attempts+1)%bareCheck != 0:
+	case voters == majority && r.pollsSinceChange < bareMajorityPolls && !checkDue:
 		// Every vote is needed. The first node's denial is then final, and an attempt on
 		// the others could only defeat the competitor that has that node.
 		return first
@@ -127,8 +140,8 @@ func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
 // While only a bare majority can vote, an attempt still contacts all nodes now and then, to
 // learn which have recovered or failed since.
 const (
-	bareCheck   = 64 // attempts between two such checks
-	bareRepeats = 4  // attempts that see the same holder before the usual rules apply
+	bareMajorityInterval = 64 // attempts between two such checks
+	bareMajorityPolls    = 4  // attempts that see the same holder before the usual rules apply
 )
 
 // FirstNode returns the index of the node to try first if all can vote. It depends only

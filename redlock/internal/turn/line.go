@@ -86,7 +86,8 @@ func (s *Lines[K, V]) newLine(key K, start func(func() error), serve Server[V]) 
 // remove removes a waiter, and reports whether that has ended the line. l.mu must be held.
 func (l *Line[V]) remove(waiter *list.Element) (ended bool) {
 	l.waiting.Remove(waiter)
-	if ended = l.waiting.Len() == 0; ended {
+	ended = l.waiting.Len() == 0
+	if ended {
 		l.end()
 	}
 	return ended

@@ -13,10 +13,10 @@ const maxWasted = 3
 // oldest caller passes the turn to the newest if it gives up. The turn after that goes to
 // the oldest again, so a patient caller keeps advancing.
 type overload struct {
-	wasted  int  // turns wasted since a caller was last served in order
-	arrived bool // a caller has entered the queue since the first of them
-	jumped  bool // the current turn went to the newest waiter
-	unused  bool // the holder is about to release its lease unused
+	wasted        int  // turns wasted since a caller was last served in order
+	arrived       bool // a caller has entered the queue since the first of them
+	newestHasTurn bool // the current turn went to the newest waiter
+	unused        bool // the holder is about to release its lease unused
 }
 
 // chooseSuccessor records that a caller has given up its turn, and moves the next one to
@@ -28,10 +28,12 @@ func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPlace 
 		o.wasted++
 	}
 	overloaded := o.wasted >= maxWasted
-	if o.jumped = overloaded && !o.jumped && o.arrived && waiting.Len() > 0; o.jumped {
+	newestIsNext := overloaded && !o.newestHasTurn && o.arrived && waiting.Len() > 0
+	o.newestHasTurn = newestIsNext
+	if newestIsNext {
 		waiting.MoveToFront(waiting.Back())
 	}
-	return o.jumped || !overloaded || !wasted
+	return newestIsNext || !overloaded || !wasted
 }
 
 // recordLease records the end of a turn that has produced a lease.
@@ -40,8 +42,8 @@ func (o *overload) recordLease(waiting *list.List) {
 	case o.unused:
 		o.unused = false
 		o.chooseSuccessor(waiting, true)
-	case o.jumped:
-		o.jumped = false
+	case o.newestHasTurn:
+		o.newestHasTurn = false
 	default:
 		o.wasted = 0
 	}

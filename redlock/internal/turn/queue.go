@@ -189,7 +189,8 @@ func (q *Queue) GiveUp(key string, w Wait, wasted bool) (continued bool) {
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	e.trying = false
-	if e.overload.chooseSuccessor(&e.waiting, wasted) && e.holder == nil && e.waiting.Len() > 0 {
+	keepsPlace := e.overload.chooseSuccessor(&e.waiting, wasted)
+	if keepsPlace && e.holder == nil && e.waiting.Len() > 0 {
 		e.start(Turn{Mine: true, Wait: w})
 		return true
 	}
@@ -212,13 +213,13 @@ func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 }
 
 // Free records that lease h has ended and gives the turn to the next waiter.
-// met indicates that a node denied h because another client held the key there.
+// contended indicates that a node denied h because another client held the key there.
 // finished indicates that the release round is over.
 //
 // To give other processes a chance, some releases must finish before the next
 // turn starts. In that case Free does nothing and returns false, and the caller
 // must call it again with finished set.
-func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool) bool {
+func (q *Queue) Free(key string, h Holder, now clock.Instant, contended, finished bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
@@ -231,7 +232,7 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool
 	e.holder = nil
 	e.overload.recordLease(&e.waiting)
 	e.streak.last = now
-	if met && !q.fair {
+	if contended && !q.fair {
 		e.streak = e.streak.withContention(e.waiting.Len())
 	}
 	q.advance(key, e)
@@ -292,15 +293,18 @@ func (q *Queue) IsHeld(key string, now clock.Instant) bool {
 
 func (e *entry) isHeld(now clock.Instant) bool { return e.holder != nil && e.holder.HeldAt(now) }
 
-// yieldLeft returns how much longer the key should stay free for other processes.
+// yieldLeft returns how much longer the key should stay free for other processes. It
+// resets a streak that has lapsed.
 func (e *entry) yieldLeft(now clock.Instant) time.Duration {
-	h := e.streak
-	switch {
-	case h.n == 0:
-	case h.hasLapsed(now):
+	if e.streak.leases == 0 {
+		return 0
+	}
+	if e.streak.hasLapsed(now) {
 		e.streak = streak{}
-	case h.shouldYield(now):
-		return h.gapLeft(now)
+		return 0
+	}
+	if e.streak.shouldYield(now) {
+		return e.streak.gapLeft(now)
 	}
 	return 0
 }

@@ -66,12 +66,12 @@ func TestQueueRemembersContention(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		q := NewQueue()
-		cycle := func(key string, attempts int, met bool) {
+		cycle := func(key string, attempts int, contended bool) {
 			if !q.Enter(t.Context(), Call{Key: key, Clock: clk}, clk.Now()).Mine {
 				t.Fatal("Enter did not grant the turn")
 			}
 			q.Hold(key, ended{}, clk.Now(), attempts)
-			q.Free(key, ended{}, clk.Now(), met, true)
+			q.Free(key, ended{}, clk.Now(), contended, true)
 		}
 		cycle("quiet", 1, false)
 		cycle("wanted", 2, false)

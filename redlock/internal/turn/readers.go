@@ -53,7 +53,8 @@ func (q *Queue) Return(ctx context.Context, c Call) (t Turn, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[c.Key]
-	if e.readers.following--; e.readers.following == 0 {
+	e.readers.following--
+	if e.readers.following == 0 {
 		return Turn{Mine: true, Queued: true, Latest: e.latest}, true
 	}
 	return q.await(ctx, c, e, e.waiting.PushFront), false
@@ -66,7 +67,8 @@ func (q *Queue) RecordFull(key string, now clock.Instant) (stopped time.Duration
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.entries[key].readers
-	if r.limit = 0; r.fullSince.IsZero() {
+	r.limit = 0
+	if r.fullSince.IsZero() {
 		r.fullSince = now
 	}
 	return now.Lower(r.fullSince), r.admitted

@@ -31,32 +31,41 @@ const (
 // find the key free. Streaks are therefore bounded, as in lock cohorting.
 type streak struct {
 	began, last clock.Instant // when the first lease was won, and when the last one ended
-	n           int           // number of leases
-	limit       int           // maximum n; 0 if no other process is known to want the key
-	alone       int           // number of preceding streaks that saw no competitor
+	leases      int           // number of leases
+	limit       int           // maximum leases; 0 if no other process is known to want the key
+	uncontended int           // number of preceding streaks that saw no competitor
 }
 
 // next returns the streak after one more lease. waiting is the length of the
 // local queue. A lease that took several attempts indicates contention, and
 // starts a new streak sized for the current waiters.
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
-	switch {
-	case attempts > 1:
-		return streak{won, won, 1, min(1+waiting, maxStreakLeases), 0}
-	case s.n == 0 || s.shouldYield(won) && s.alone == maxUncontended:
-		return streak{won, won, 1, 0, 0}
-	case s.shouldYield(won):
-		return streak{won, won, 1, s.limit, s.alone + 1}
-	default:
-		return streak{s.began, won, s.n + 1, s.limit, s.alone}
+	fresh := streak{began: won, last: won, leases: 1}
+	if attempts > 1 {
+		fresh.limit = min(1+waiting, maxStreakLeases)
+		return fresh
 	}
+	if s.leases == 0 {
+		return fresh
+	}
+	if !s.shouldYield(won) {
+		s.last = won
+		s.leases++
+		return s
+	}
+	if s.uncontended == maxUncontended {
+		return fresh // the competitors have left, so the limit is lifted
+	}
+	fresh.limit = s.limit
+	fresh.uncontended = s.uncontended + 1
+	return fresh
 }
 
 // withContention returns s marked as contended. It is used when a node denied
 // one of the streak's leases, which is the only sign that another process tried
 // to acquire the key while it was free.
 func (s streak) withContention(waiting int) streak {
-	s.alone = 0
+	s.uncontended = 0
 	if s.limit == 0 {
 		s.limit = min(1+waiting, maxStreakLeases)
 	}
@@ -66,7 +75,7 @@ func (s streak) withContention(waiting int) streak {
 // leavesGap reports whether the next acquire must wait for the current lease's
 // release to complete. The gap lets a process discover competitors that it does
 // not know about yet.
-func (s streak) leavesGap() bool { return s.limit == 0 && s.n%freeEvery == freeEvery-1 }
+func (s streak) leavesGap() bool { return s.limit == 0 && s.leases%freeEvery == freeEvery-1 }
 
 // isContended reports whether another process has recently wanted the key.
 func (s streak) isContended(now clock.Instant) bool {
@@ -77,14 +86,14 @@ func (s streak) isContended(now clock.Instant) bool {
 // unnecessary if the key has been idle for maxQuietStreak.
 func (s streak) shouldYield(now clock.Instant) bool {
 	switch {
-	case s.n == 0 || now.Lower(s.last) >= maxQuietStreak:
+	case s.leases == 0 || now.Lower(s.last) >= maxQuietStreak:
 		return false
 	case s.limit == 0:
 		// Do not use now here: streak.next calls shouldYield again later and
 		// must get the same answer.
 		return s.last.Lower(s.began) >= maxQuietStreak
 	}
-	return s.n >= s.limit
+	return s.leases >= s.limit
 }
 
 // gapLeft returns how much longer the key must stay free to complete a yield.
@@ -102,5 +111,8 @@ func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.gap
 // very short leases need not pause for other processes, because its key is free
 // much of the time.
 func (s streak) worthSaving() bool {
-	return s.limit > 0 || s.n > 0 && s.last.Lower(s.began) >= time.Millisecond
+	if s.limit > 0 {
+		return true
+	}
+	return s.leases > 0 && s.last.Lower(s.began) >= time.Millisecond
 }
