@@ -70,7 +70,8 @@ func NewListener(ctx context.Context, cfg Config) *Listener {
 func (s *Listener) newPlace(ticket int64) *place {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lastID++; s.lastID == 1 {
+	s.lastID++
+	if s.lastID == 1 { // a Locker whose calls never wait needs no subscriptions
 		for i := range s.cfg.Nodes.Len() {
 			s.cfg.Group.Go(func() error { s.run(i); return nil })
 		}
@@ -162,8 +163,10 @@ func (s *Listener) notify(i int, id string) {
 func (s *Listener) setSubscribed(i int, up bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.subscribed = s.subscribed.With(i); !up {
-		s.subscribed &^= NodeSet(0).With(i)
+	if up {
+		s.subscribed = s.subscribed.With(i)
+	} else {
+		s.subscribed = s.subscribed.without(i)
 	}
 	for _, p := range s.places {
 		switch {

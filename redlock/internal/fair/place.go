@@ -87,4 +87,6 @@ func (s NodeSet) With(i int) NodeSet { return s | 1<<i }
 // Len returns the number of nodes in s.
 func (s NodeSet) Len() int { return bits.OnesCount16(uint16(s)) }
 
+func (s NodeSet) without(i int) NodeSet { return s &^ (1 << i) }
+
 func (s NodeSet) has(i int) bool { return s&(1<<i) != 0 }

@@ -83,32 +83,23 @@ func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.R
 // the key's holder, if known. The waiter must have joined.
 func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
 	cfg := &w.listener.cfg
-	begun, s := cfg.Clock.Now(), w.place.status()
-	if !w.reserved || s.ahead != w.ahead {
-		w.reservedAt = begun
-	}
-	w.reserved = s.reserved && holder == ""
-	if w.repeats++; s.ahead != w.ahead || holder != "" && holder != w.holder {
-		w.repeats, w.ahead, w.holder = 0, s.ahead, holder
-	}
+	begun := cfg.Clock.Now()
+	s := w.place.status()
+	w.recordAttempt(s, holder, begun)
 	majority := quorum.Majority(cfg.Nodes.Len())
+	expectsNotification := s.ahead > 0 && (s.listening&voters).Len() >= majority
 	var delay time.Duration
-	if s.ahead > 0 && (s.listening&voters).Len() >= majority {
-		// The seed differs between waiters, and is reproducible under a simulated clock.
-		random := rand.New(rand.NewPCG(uint64(begun.Wall().UnixNano()), uint64(s.ticket)))
-		delay = time.Duration(random.Int64N(int64(min(time.Duration(s.ahead)*PausePerWaiter, MaxPause))))
-		// Nobody is notified when a turn ends unused, so look then, and once more in case
-		// that was early. A longer reservation is that of a writer who waits for readers.
-		if waited := begun.Lower(w.reservedAt); w.reserved && waited < 2*turnLapse {
-			delay = turnLapse - waited%turnLapse
-		}
+	if expectsNotification {
+		delay = w.fallbackDelay(s, begun)
 	} else {
 		delay = cfg.Backoff(w.repeats + bits.Len(uint(s.ahead)))
 	}
 	timer := cfg.Clock.NewTimer(max(delay, 1))
 	defer timer.Stop()
-	for shortened := false; ; s = w.place.status() {
-		switch notified := (s.notified & voters).Len(); {
+	shortened := false
+	for {
+		notified := (s.notified & voters).Len()
+		switch {
 		case s.outdated || notified >= majority:
 			return
 		case (notified > 0 || s.unsubscribed) && !shortened:
@@ -116,19 +107,56 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
 			// them; without one, everybody would wait for the reservations to expire. The
 			// delay prevents a busy loop if attempts keep breaking connections.
 			shortened = true
-			if d := cfg.Backoff(w.repeats + partialBackoff); d < delay-cfg.Clock.Now().Lower(begun) {
-				timer.Reset(max(d, 1))
+			backoff := cfg.Backoff(w.repeats + partialBackoff)
+			left := delay - cfg.Clock.Now().Lower(begun)
+			if backoff < left {
+				timer.Reset(max(backoff, 1))
 			}
 		}
 		select {
 		case <-w.place.changed:
-			continue
+			s = w.place.status()
 		case <-timer.C():
+			return
 		case <-ctx.Done():
+			return
 		case <-cfg.Closing:
+			return
 		}
-		return
 	}
+}
+
+// recordAttempt updates w after an attempt that has failed with status s. holder is as for
+// AwaitTurn.
+func (w *Waiter) recordAttempt(s placeStatus, holder string, now clock.Instant) {
+	moved := s.ahead != w.ahead
+	if !w.reserved || moved {
+		w.reservedAt = now
+	}
+	w.reserved = s.reserved && holder == ""
+
+	w.repeats++
+	newHolder := holder != "" && holder != w.holder
+	if moved || newHolder {
+		w.repeats = 0
+		w.ahead = s.ahead
+		w.holder = holder
+	}
+}
+
+// fallbackDelay returns how long to wait for notifications before making an attempt
+// without them. s.ahead must be positive.
+func (w *Waiter) fallbackDelay(s placeStatus, now clock.Instant) time.Duration {
+	// The seed differs between waiters, and is reproducible under a simulated clock.
+	random := rand.New(rand.NewPCG(uint64(now.Wall().UnixNano()), uint64(s.ticket)))
+	longest := min(time.Duration(s.ahead)*PausePerWaiter, MaxPause)
+	delay := time.Duration(random.Int64N(int64(longest)))
+	// No waiter is notified when a turn ends unused, so check then, and once more in case
+	// that was early. A longer reservation is that of a writer that waits for readers.
+	if waited := now.Lower(w.reservedAt); w.reserved && waited < 2*turnLapse {
+		delay = turnLapse - waited%turnLapse
+	}
+	return delay
 }
 
 // Leave leaves the queues, if the waiter has joined, without waiting for the replies. An
