@@ -46,10 +46,13 @@ func Possible(b *quorum.Ballot, holder func(i int) node.Token) bool {
 func hasMajority(nodes int, holder func(i int) (string, bool)) bool {
 	held := make(map[string]int)
 	for i := range nodes {
-		if h, ok := holder(i); ok {
-			if held[h]++; held[h] == quorum.Majority(nodes) {
-				return true
-			}
+		h, ok := holder(i)
+		if !ok {
+			continue
+		}
+		held[h]++
+		if held[h] == quorum.Majority(nodes) {
+			return true
 		}
 	}
 	return false
