@@ -45,9 +45,12 @@ func (s Store) Read(ctx context.Context) (Snapshot, []round.Vote) {
 	snap := Snapshot{Copies: make(jobrecord.Copies, len(ops)), At: s.Clock.Now(), replies: replies}
 	votes := make([]round.Vote, len(ops))
 	for i, v := range replies {
+		if !isDefinite(v) {
+			votes[i] = v
+			continue
+		}
 		record, valid := jobrecord.Parse(string(v.Reply.Holder), v.Reply.Remaining)
 		switch {
-		case !isDefinite(v):
 		case v.Reply.Err != nil, v.Vote == quorum.Granted && !valid:
 			replies[i] = failedVote(v, fmt.Errorf("key %q is not a job record with a TTL: delete it, or rename the job", s.Key))
 		case valid:
@@ -98,14 +101,16 @@ func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) 
 func (s Store) planWrite(i int, old *node.Reply, record jobrecord.Record) []node.Op {
 	ttl := max(record.TTL(), old.Remaining) // a swap cannot shorten the TTL
 	set := node.Op{Kind: node.OpAcquire, Key: s.Key, Token: node.Token(record.Format(ttl)), TTL: ttl}
-	switch swapper, ok := s.Nodes.Node(i).(node.Swapper); {
-	case old.Holder == "":
-	case ok && swapper.CanSwap():
-		set.Kind, set.Previous = node.OpSwap, old.Holder
-	default:
-		return []node.Op{{Kind: node.OpRelease, Key: s.Key, Token: old.Holder}, set}
+	if old.Holder == "" {
+		return []node.Op{set}
 	}
-	return []node.Op{set}
+	if swapper, ok := s.Nodes.Node(i).(node.Swapper); ok && swapper.CanSwap() {
+		set.Kind = node.OpSwap
+		set.Previous = old.Holder
+		return []node.Op{set}
+	}
+	release := node.Op{Kind: node.OpRelease, Key: s.Key, Token: old.Holder}
+	return []node.Op{release, set}
 }
 
 // HasQuorum reports whether a read or write with the given votes has succeeded.
