@@ -21,7 +21,9 @@ func (c Copies) Latest() (latest Record) {
 			continue
 		}
 		r.Age = c.ageOf(r.ID)
-		if !latest.Exists() || r.Age < latest.Age || r.ID == latest.ID && r.Final {
+		isNewer := !latest.Exists() || r.Age < latest.Age
+		isFinalCopy := r.ID == latest.ID && r.Final
+		if isNewer || isFinalCopy {
 			latest = r
 		}
 	}
@@ -77,11 +79,13 @@ func (c Copies) Next(next Record) Record {
 // Repairs returns the latest record for each node that has none or an earlier one, and zero
 // for the others.
 func (c Copies) Repairs() Copies {
-	latest, repairs := c.Latest(), make(Copies, len(c))
+	latest := c.Latest()
+	repairs := make(Copies, len(c))
 	for i, r := range c {
 		if r.Seq < latest.Seq {
+			replacesOtherRun := r.Exists() && r.ID != latest.After // see Record.Final
 			repairs[i] = latest
-			repairs[i].Final = latest.Final || r.Exists() && r.ID != latest.After
+			repairs[i].Final = latest.Final || replacesOtherRun
 		}
 	}
 	return repairs
