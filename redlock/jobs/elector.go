@@ -76,7 +76,7 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 		e.serve(ctx, lease, lead, started)
 		return nil
 	}
-	patient := lockaccess.To(locker).WithoutMaxWait()
+	withoutMaxWait := lockaccess.To(locker).WithoutMaxWait()
 	go func() {
 		defer close(e.done)
 		defer stop()
@@ -92,7 +92,7 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 			if redlock.Ran(err) && clock.Sleep(ctx, clock.System{}, termPause) != nil {
 				return
 			}
-			err = patient.Do(ctx, key, serve)
+			err = withoutMaxWait.Do(ctx, key, serve)
 			if !redlock.Ran(err) {
 				return // Do retries all failures that can pass
 			}

@@ -61,7 +61,8 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 	var succeeded bool
 	err := do(ctx, j.key, func(held context.Context, lease *redlock.Lease) error {
 		// With the lease's context, a lost lease would look like a cancellation by the caller.
-		if beginErr = begin(ctx, lease); beginErr != nil {
+		beginErr = begin(ctx, lease)
+		if beginErr != nil {
 			return nil
 		}
 		err := j.fn(held, lease)
@@ -70,8 +71,11 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 		}
 		return err
 	})
-	if beginErr != nil || succeeded {
+	if beginErr != nil {
 		return beginErr
+	}
+	if succeeded {
+		return nil // even if the release has found the lease lost
 	}
 	return err
 }
@@ -91,21 +95,31 @@ func checkLease(lease *redlock.Lease) error {
 // It reports whether the run counts as a success, whatever its release reveals. That is so
 // once a node may have the record, because one copy makes other calls skip the job.
 func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) (succeeded bool) {
-	start, limit := j.access.Now(), lease.Remaining()
+	start := j.access.Now()
+	limit := lease.Remaining()
+	mayBeRecorded := false
 	for n := 0; ; n++ {
 		// Read first, so that the check of the lock follows any outage.
 		reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobSuccess)
 		if err == nil {
-			if !succeeded && j.access.WasFreed(ctx, lease) {
+			if !mayBeRecorded && j.access.WasFreed(ctx, lease) {
 				return false
 			}
-			succeeded, err = true, reading.Replace(ctx, j.newRecord())
+			mayBeRecorded = true // even a failed write can reach a node
+			err = reading.Replace(ctx, j.newRecord())
 		}
-		if err == nil || !persist || j.access.Now().Upper(start) >= limit || j.access.Sleep(ctx, j.access.Backoff(n)) != nil {
-			// A lease that has merely expired since the run is no reason to repeat it.
-			return succeeded || checkLease(lease) != nil && !j.access.WasFreed(ctx, lease)
+		if err == nil || !persist || j.access.Now().Upper(start) >= limit {
+			break
+		}
+		if err := j.access.Sleep(ctx, j.access.Backoff(n)); err != nil {
+			break
 		}
 	}
+	if mayBeRecorded {
+		return true
+	}
+	// A lease that has merely expired since the run is no reason to repeat it.
+	return checkLease(lease) != nil && !j.access.WasFreed(ctx, lease)
 }
 
 func (j *job) newRecord() jobrecord.Record { return jobrecord.Record{ID: rand.Text(), Hold: j.hold} }
