@@ -18,6 +18,8 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 
 // acquire calls fn under the lock, after waiting for up to s.wait. Only the wait
 // depends on ctx, so fn must ignore its own context.
+//
+// It is the outermost of the retry mechanisms listed in redlock/jobs/retry.go.
 func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
 	// It takes several calls to report a wait, and to wait for an earlier tick's run, which
 	// jobs.Once does not. They all belong to one tick, even if this process is paused.

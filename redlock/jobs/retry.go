@@ -10,6 +10,51 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// Retry mechanisms
+//
+// "redlock exec -at-least -wait" nests eight retry mechanisms between the command line and
+// a connection. None repeats a job that has started. Outermost first:
+//
+//  1. execSettings.acquire, in cmd/redlock, repeats Once after an outage, or while an earlier
+//     tick's run holds the lock. Its first call does not wait, so that it can report the
+//     cause. Bound: a signal or -wait, and then one last call that does not wait.
+//  2. job.tryThroughOutages repeats tryTick after a failure of the nodes, but not after
+//     ErrHeld. Bound: ctx, Close or the wait limit, which is the rest of -wait. It is
+//     bypassed by the calls that do not wait. jobcall.ErrUnknown ends both 1 and 2.
+//  3. job.claimTick repeats TryAcquire of the claim while each failure shows a new holder
+//     and no winner is certain. Bound: split.maxCalls (8) calls. The job's own lock is
+//     tried once, and enters at 4.
+//  4. retrier.run, called by Locker.tryWithin, repeats an attempt whose vote was split.
+//     Bound: NodeTimeout; for a claim, at most half of its TTL.
+//  5. Locker.repeatIfCutOff repeats an attempt, with a new lock token, if it had no quorum
+//     and 7 could not resend one of its operations. Bound: maxCutOffs (2) repeats, within
+//     the time of 4.
+//  6. Round.askAbsent, in package round, submits an operation again to the lanes that
+//     rejected it, if the other nodes yield no quorum. Bound: once, within the round's timeout.
+//  7. Lane.resend, in package lane, sends the operations that a failed connection left
+//     unanswered on the next one, if a second copy is safe. Bound: once for each operation.
+//  8. redisConn.sendFlight, in package redisnode, resends operations in another encoding
+//     after a rejection such as NOSCRIPT. Bound: three resends, on the same connection.
+//
+// For the job's records, two others take the place of 3 to 5:
+//
+//   - job.recordStart repeats a failed write of the start, after a new read. Bound:
+//     maxStartWrites (3) writes, a failed read or the loss of the lease.
+//   - recordReading.requireQuorum, in package redlock, repeats a read that has a quorum but
+//     that the wait limit may have interrupted. Bound: once, within NodeTimeout.
+//
+// Three more run in the background:
+//
+//   - Lane.Run reconnects to a node, which 6 and 7 rely on, and Lane.watchForStall replaces a
+//     stalled connection. With Sentinel or Cluster, an attempt to connect asks each known
+//     server for the master at most once. Bound: Close.
+//   - Lane.handleCleanupReply repeats a release whose effect is uncertain. Bound: Close, or
+//     until the key is known to be deleted or expired.
+//   - Lease.renew repeats a failed renewal of the job's lock. Bound: the end of the lease.
+//
+// The retries of go-redis are disabled, and job.recordSuccess retries only for Ensure.
+// jobcall.Retries repeats nothing: it makes the calls of 1 count as one tick.
+
 // A tryFunc makes one attempt to run a job. wait is ctx with the Locker's wait limit, which
 // must not end the attempt once a quorum has replied: other hosts may by then have left the
 // job to this one.
@@ -23,7 +68,7 @@ type tryFunc func(ctx, wait context.Context) error
 //   - that is conclusive (see isConclusive), whether or not a context has ended,
 //   - ctx is done or the Locker closed during the first try, or
 //   - the wait limit has passed and try reports ErrNoQuorum, unless chooseFailure prefers
-//     an earlier failure.
+//     the previous failure, as it does if there is one and the new one is not from an acquire.
 //
 // Otherwise the loop ends in a pause, when ctx is done, the Locker is closed or the wait limit
 // passes. The error then wraps that cause and the failure that chooseFailure has kept. At the
