@@ -22,17 +22,20 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 		body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
 	closed := errors.Is(err, http.ErrBodyReadAfterClose)
-	if closed || err == nil && len(body) == 0 {
-		body, err = recoverConsumedBody(r, closed || r.ContentLength > 0, limit)
+	empty := err == nil && len(body) == 0
+	if closed || empty {
+		hadBody := closed || r.ContentLength > 0
+		body, err = recoverConsumedBody(r, hadBody, limit)
 	}
 	if err != nil {
 		return nil, r, err
 	}
-	again := r.WithContext(r.Context())
-	again.GetBody = func() (io.ReadCloser, error) { return &bufferedBody{bytes.NewReader(body), body}, nil }
-	again.Body, _ = again.GetBody()
-	again.ContentLength, again.TransferEncoding = int64(len(body)), nil
-	return body, again, nil
+	buffered := r.WithContext(r.Context())
+	buffered.GetBody = func() (io.ReadCloser, error) { return &bufferedBody{bytes.NewReader(body), body}, nil }
+	buffered.Body, _ = buffered.GetBody()
+	buffered.ContentLength = int64(len(body))
+	buffered.TransferEncoding = nil
+	return body, buffered, nil
 }
 
 // A bufferedBody is a request body that bufferBody has read into memory.

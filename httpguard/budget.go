@@ -43,7 +43,8 @@ func (r *reservation) reserve(size int64) {
 	if r.bodySize > maxCharge {
 		size = int64(float64(size) / float64(r.bodySize) * maxCharge)
 	}
-	if size = min(size, budgetSize); size > r.held {
+	size = min(size, budgetSize)
+	if size > r.held {
 		r.release()
 		normalizeBudget.Acquire(context.Background(), size) // fails only if the context is done
 		r.held = size

@@ -40,8 +40,8 @@ type attemptTable struct {
 func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if attempt = t.open[key]; attempt != nil {
-		return attempt, false
+	if existing := t.open[key]; existing != nil {
+		return existing, false
 	}
 	attempt = &lockAttempt{done: make(chan struct{}), admission: admission{Decision: Abandoned}}
 	t.open[key] = attempt

@@ -19,10 +19,10 @@ type content struct {
 	// It is hashed so that different representations cannot collide.
 	form string
 
-	// repacked reports whether the fingerprint may differ from the legacy
-	// fingerprint, which older versions computed from the raw body. Stored
-	// records may still have legacy fingerprints.
-	repacked bool
+	// hasLegacy reports whether the body may have a different legacy fingerprint,
+	// which older versions computed from the raw body. Stored records may still
+	// have legacy fingerprints.
+	hasLegacy bool
 
 	// opaque reports whether the body could not be normalized. If so, another
 	// body may be equivalent even though its bytes differ.
@@ -79,7 +79,7 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 	if err != nil && !badParams {
 		kind = ""
 	}
-	c := content{kind: kind, text: body, repacked: badParams}
+	c := content{kind: kind, text: body, hasLegacy: badParams}
 	if len(body) == 0 {
 		return c, nil
 	}
@@ -103,15 +103,16 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 		}
 	}
 	if encoding != "" {
-		plain, how := n.decompress(encoding, body)
-		if how == decompressed {
+		plain, status := n.decompress(encoding, body)
+		if status == decompressed {
 			return n.normalizeDecompressed(contentType, plain), nil
 		}
 		if isJSON(kind) {
 			c.kind += " " + encoding
 		}
-		if isJSON(kind) || how != notCompressed {
-			c.opaque, c.truncatable = true, how == truncatable
+		if isJSON(kind) || status != notCompressed {
+			c.opaque = true
+			c.truncatable = status == truncatable
 			return c, nil
 		}
 	}
@@ -119,17 +120,22 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 	case kind == formType:
 		n.memory.reserve(int64(len(body)))
 		c.text, c.opaque = n.normalizeForm(body)
-		c.repacked = badParams || string(c.text) != string(body)
+		c.hasLegacy = badParams || string(c.text) != string(body)
 	case strings.HasPrefix(kind, "multipart/"):
 		n.memory.reserve(int64(len(body)))
-		if parts, opaque, ok := n.normalizeMultipart(parameters["boundary"], body); ok {
-			c.text, c.form, c.repacked, c.opaque = parts, "parts", true, opaque
-		} else {
+		parts, opaque, ok := n.normalizeMultipart(parameters["boundary"], body)
+		if !ok {
 			c.opaque = true
+			return c, nil
 		}
+		c.text = parts
+		c.form = "parts"
+		c.hasLegacy = true
+		c.opaque = opaque
 	default:
-		c.opaque = kind == "" && contentType != "" ||
-			strings.HasPrefix(kind, "application/") && kind != "application/octet-stream"
+		malformedType := kind == "" && contentType != ""
+		mayBeStructured := strings.HasPrefix(kind, "application/") && kind != "application/octet-stream"
+		c.opaque = malformedType || mayBeStructured
 	}
 	return c, nil
 }
@@ -140,8 +146,9 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalizeContent(contentType, "", plain)
 	if err != nil {
-		c.form, c.opaque = "bytes", true
+		c.form = "bytes"
+		c.opaque = true
 	}
-	c.repacked = true
+	c.hasLegacy = true
 	return c
 }

@@ -52,7 +52,7 @@ type fingerprintVariant uint8
 
 const (
 	currentVariant   fingerprintVariant = iota
-	legacyVariant                       // covers the raw body; see content.repacked
+	legacyVariant                       // covers the raw body; see content.hasLegacy
 	truncatedVariant                    // covers a prefix; see normalization.truncate
 )
 
@@ -64,11 +64,11 @@ type fingerprintState struct {
 	body []byte // the request's body; a wrapper may pass another to Fingerprint
 
 	// Outputs: whether any content had the flag of the same name.
-	repacked, opaque, truncatable bool
+	hasLegacy, opaque, truncatable bool
 
-	// repackedAs is the latest format in which body was found to be repacked.
+	// legacyFormat is the latest format in which body's content had hasLegacy set.
 	// It saves normalizing body again for the legacy fingerprint.
-	repackedAs bodyFormat
+	legacyFormat bodyFormat
 }
 
 // A bodyFormat holds everything besides a body that determines its content.
@@ -81,7 +81,7 @@ type bodyFormat struct {
 // outputs of s.
 func (s *fingerprintState) content(f bodyFormat, body []byte) (content, error) {
 	original := len(body) > 0 && len(body) == len(s.body) && &body[0] == &s.body[0]
-	if s.want == legacyVariant && original && f == s.repackedAs {
+	if s.want == legacyVariant && original && f == s.legacyFormat {
 		return legacyContent(f, body), nil
 	}
 	n := normalization{normalizer: normalizer{f.scheme, maxLevels}, truncate: s.want == truncatedVariant}
@@ -89,14 +89,28 @@ func (s *fingerprintState) content(f bodyFormat, body []byte) (content, error) {
 	if err != nil || n.truncate {
 		return c, err
 	}
-	s.repacked, s.opaque, s.truncatable = s.repacked || c.repacked, s.opaque || c.opaque, s.truncatable || c.truncatable
-	if c.repacked && original {
-		s.repackedAs = f
+	s.hasLegacy = s.hasLegacy || c.hasLegacy
+	s.opaque = s.opaque || c.opaque
+	s.truncatable = s.truncatable || c.truncatable
+	if c.hasLegacy && original {
+		s.legacyFormat = f
 	}
-	if c.repacked && s.want == legacyVariant {
+	if c.hasLegacy && s.want == legacyVariant {
 		return legacyContent(f, body), nil
 	}
 	return c, nil
+}
+
+// needsVariant reports whether a record of the request may have a fingerprint of
+// variant v, judging by the content that s has normalized so far.
+func (s *fingerprintState) needsVariant(v fingerprintVariant) bool {
+	switch v {
+	case legacyVariant:
+		return s.hasLegacy
+	case truncatedVariant:
+		return s.truncatable
+	}
+	return true
 }
 
 func legacyContent(f bodyFormat, body []byte) content {
@@ -118,7 +132,7 @@ func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []finger
 	defer removeUploads(r, r.MultipartForm)
 	for n, scheme := range i.Schemes {
 		for _, variant := range []fingerprintVariant{currentVariant, legacyVariant, truncatedVariant} {
-			if variant == legacyVariant && !state.repacked || variant == truncatedVariant && !state.truncatable {
+			if !state.needsVariant(variant) {
 				continue
 			}
 			state.want = variant
@@ -132,5 +146,7 @@ func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []finger
 			}
 		}
 	}
-	return prints, state.opaque || i.Upgrading && state.repacked, nil
+	// A legacy fingerprint covers the raw body, so equivalent bodies may not match it.
+	storesLegacy := i.Upgrading && state.hasLegacy
+	return prints, state.opaque || storesLegacy, nil
 }

@@ -40,7 +40,7 @@ func TestFingerprintDistinguishesRequests(t *testing.T) {
 }
 
 // Records with legacy raw-body fingerprints must still match their requests.
-// Unless a case is marked repacked, its fingerprint is unchanged, so old and
+// Unless a case is marked hasLegacy, its fingerprint is unchanged, so old and
 // new instances agree on it during a rolling upgrade.
 func TestStoredFingerprintsStillMatch(t *testing.T) {
 	plain, err := fingerprint.New(fingerprint.Config{})
@@ -55,7 +55,7 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 	for _, c := range []struct {
 		target, contentType, encoding, body string
 		plain, own                          fingerprint.Print
-		repacked                            bool
+		hasLegacy                           bool
 	}{
 		{"/orders", "application/json", "", "{\"skuId\": 1, \"count\": 2.0}",
 			"v1:2814f6eabaef683495f63e5fcfbb54adce3b7eecc06081dea9f072b11b19e372", "v7:5c0739e1d4ff8aebab0186956330829d85b0ea68155e6021c1421d962fe852ec", false},
@@ -89,7 +89,7 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 		if err != nil || !slices.Contains(prints, c.plain) || !slices.Contains(prints, c.own) {
 			t.Errorf("%s %s %.40q: %v, %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, err, c.plain, c.own)
 		}
-		if now, err := Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.repacked {
+		if now, err := Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.hasLegacy {
 			t.Errorf("%s %s %.40q: got %s, legacy fingerprint %s, %v", c.contentType, c.encoding, c.body, now, c.plain, err)
 		}
 	}

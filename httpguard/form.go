@@ -72,7 +72,11 @@ func appendFormEscaped(text []byte, s string) []byte {
 
 // isUnreserved reports whether c needs no escaping (RFC 3986, section 2.3).
 func isUnreserved(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~'
+	switch {
+	case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
+		return true
+	}
+	return c == '-' || c == '.' || c == '_' || c == '~'
 }
 
 func (n normalizer) normalizeText(text string) string {

@@ -58,12 +58,12 @@ func storedHeader(before, after http.Header, listed map[string]bool) http.Header
 // status is written.
 func applyHeaderDiff(h, before, after http.Header) {
 	for name := range before {
-		if _, stays := after[name]; !stays {
+		if _, kept := after[name]; !kept {
 			delete(h, name)
 		}
 	}
 	for name, values := range after {
-		if was, there := before[name]; !there || !slices.Equal(values, was) {
+		if old, existed := before[name]; !existed || !slices.Equal(values, old) {
 			h[name] = slices.Clone(values)
 		}
 	}

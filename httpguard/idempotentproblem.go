@@ -122,10 +122,10 @@ func (i *idempotent) keyMissingProblem() problem {
 	}
 }
 
-func (i *idempotent) keyInvalidProblem(why error) problem {
+func (i *idempotent) keyInvalidProblem(err error) problem {
 	return problem{
 		status: http.StatusBadRequest, name: "key-invalid", title: i.KeyHeader + " is invalid",
-		detail: "The " + i.KeyHeader + " header is invalid: " + why.Error() + ".",
+		detail: "The " + i.KeyHeader + " header is invalid: " + err.Error() + ".",
 	}
 }
 
@@ -171,8 +171,8 @@ func (c guardCall) notCurrentProblem() problem {
 	return c.storeUnavailableProblem()
 }
 
-func rolledBackProblem(what mistake) problem {
-	return handlerFailedProblem("The handler " + string(what) + ". Its transaction was rolled back.")
+func rolledBackProblem(cause mistake) problem {
+	return handlerFailedProblem("The handler " + string(cause) + ". Its transaction was rolled back.")
 }
 
 func txEndedProblem() problem {

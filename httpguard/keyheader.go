@@ -96,7 +96,8 @@ func parseQuotedKey(text string) (key, rest string, err error) {
 		case c == '"':
 			return b.String(), text[i+1:], nil
 		case c == '\\':
-			if i++; i == len(text) || text[i] != '"' && text[i] != '\\' {
+			i++
+			if i == len(text) || !isEscapable(text[i]) {
 				return "", "", errors.New(`a backslash must be followed by a double quote or another backslash`)
 			}
 			b.WriteByte(text[i])
@@ -108,6 +109,9 @@ func parseQuotedKey(text string) (key, rest string, err error) {
 	}
 	return "", "", errors.New("the closing quote is missing")
 }
+
+// isEscapable reports whether c may follow a backslash in a quoted key.
+func isEscapable(c byte) bool { return c == '"' || c == '\\' }
 
 // notPrintableError returns an error that names the character at text[i], or the
 // byte if text is not UTF-8 there.

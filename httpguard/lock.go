@@ -61,8 +61,8 @@ func Quorum(locker *redlock.Locker) Locker {
 }
 
 type quorumLocker struct {
-	locker *redlock.Locker
-	away   *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
+	locker   *redlock.Locker
+	inOutage *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
 }
 
 const (
@@ -82,52 +82,53 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 		return nil, err
 	}
 	// No handler sees the lease's context, so a notice would only report false losses.
-	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.away}, nil
+	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.inOutage}, nil
 }
 
-// patience returns how long a request waits for a quorum. The default NodeTimeout does not
-// raise it, because that grows with the TTL and is longer for one node.
-func (q quorumLocker) patience() time.Duration {
+// quorumTimeout returns how long a request waits for a quorum. The default NodeTimeout does
+// not raise it, because that grows with the TTL and is longer for one node.
+func (q quorumLocker) quorumTimeout() time.Duration {
 	return max(outageThreshold, lockaccess.To(q.locker).NodeTimeout())
 }
 
 // isHung reports whether a known outage continues with nodes that do not reply.
 func (q quorumLocker) isHung() bool {
 	// The request that found the outage was sent a little after its wait began.
-	return q.away.Load() && lockaccess.To(q.locker).IsHung(q.patience()*9/10)
+	return q.inOutage.Load() && lockaccess.To(q.locker).IsHung(q.quorumTimeout()*9/10)
 }
 
 // TryAcquire retries for a short time if there is no quorum. One failed attempt
 // does not prove an outage: it may have timed out because this process is busy.
 func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
-	pause := redlock.FullJitter(4*time.Millisecond, minAttempt)
+	backoff := redlock.FullJitter(4*time.Millisecond, minAttempt)
 	begun := time.Now()
 	for n := 0; ; n++ {
-		limit := max(q.patience()-time.Since(begun), minAttempt)
+		limit := max(q.quorumTimeout()-time.Since(begun), minAttempt)
 		if q.isHung() {
 			limit = hungAttempt
 		}
 		lease, err := lockaccess.To(q.locker).TryAcquire(ctx, key, limit)
-		silent := errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
-		late := time.Since(begun) >= outageThreshold
+		unavailable := errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
+		pastThreshold := time.Since(begun) >= outageThreshold
 		switch {
 		case err == nil:
-			q.away.Store(false)
+			q.inOutage.Store(false)
 			return lease.(*redlock.Lease), nil
-		case silent && (late || q.away.Load()):
-			q.away.Store(true)
-			return nil, err
-		case silent:
+		case unavailable:
+			if pastThreshold || q.inOutage.Load() {
+				q.inOutage.Store(true)
+				return nil, err
+			}
 		case errors.Is(err, redlock.ErrHeld):
 			if failure, ok := errors.AsType[*redlock.AttemptError](err); ok && !failure.Local { // nodes have replied
-				q.away.Store(false)
+				q.inOutage.Store(false)
 			}
 			return nil, err
 		default:
 			return nil, err
 		}
 		select {
-		case <-time.After(pause(n)):
+		case <-time.After(backoff(n)):
 		case <-ctx.Done(): // the next attempt returns the context's error
 		}
 	}
@@ -137,7 +138,7 @@ func (q quorumLocker) Remaining(ctx context.Context, key string) time.Duration {
 	if q.isHung() {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.patience())
+	ctx, cancel := context.WithTimeout(ctx, q.quorumTimeout())
 	defer cancel()
 	seen, err := q.locker.Inspect(ctx, key)
 	if err != nil {

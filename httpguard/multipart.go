@@ -87,7 +87,8 @@ func (n normalizer) normalizePartHeader(name, value string) (canonical string, s
 		}
 		delete(parameters, "boundary")
 		for name, value := range parameters {
-			if parameters[name] = n.normalizeText(value); name == "charset" {
+			parameters[name] = n.normalizeText(value)
+			if name == "charset" {
 				parameters[name] = strings.ToLower(value)
 			}
 		}

@@ -49,7 +49,8 @@ func (r Response) Result() idempotency.Result {
 func replaceControlChars(value string) string {
 	b := []byte(value)
 	for i, c := range b {
-		if c < ' ' && c != '\t' || c == 0x7f {
+		isControl := c < ' ' || c == 0x7f
+		if isControl && c != '\t' {
 			b[i] = ' '
 		}
 	}

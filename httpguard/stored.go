@@ -46,14 +46,14 @@ func (i *idempotent) runWithStore(w http.ResponseWriter, r *http.Request, c guar
 
 // failureOf returns the error that tells the guard why no response is stored. The outcome is
 // unknown unless effect is NoEffect.
-func failureOf(ctx context.Context, effect Effect, why error) error {
+func failureOf(ctx context.Context, effect Effect, err error) error {
 	if effect == NoEffect {
-		return idempotency.NoEffect(why)
+		return idempotency.NoEffect(err)
 	}
 	if cause := context.Cause(ctx); cause != nil {
-		return fmt.Errorf("%v: %w", why, cause)
+		return fmt.Errorf("%v: %w", err, cause)
 	}
-	return why
+	return err
 }
 
 // A statusError is the status of a response that is not stored.

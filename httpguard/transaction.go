@@ -99,7 +99,7 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 	if err != nil {
 		retractSuccess(w)
 	}
-	what, isMistake := errors.AsType[mistake](err)
+	cause, isMistake := errors.AsType[mistake](err)
 	_, reportedFailure := errors.AsType[statusError](err)
 	switch {
 	case errors.Is(err, guardaccess.ErrEnded):
@@ -111,7 +111,7 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 	case errors.Is(err, guardaccess.ErrStatementFailed):
 		rolledBackProblem("reported success after a failed statement").write(w, r, i.DocsURL)
 	case isMistake:
-		rolledBackProblem(what).write(w, r, i.DocsURL)
+		rolledBackProblem(cause).write(w, r, i.DocsURL)
 	default:
 		c.notStoredProblem().write(w, r, i.DocsURL)
 	}
