@@ -20,27 +20,27 @@ func (g *Guard) gracePeriod() time.Duration {
 // returns an error wrapping ctx.Err(). In that case f keeps running, and
 // [Guard.Wait] waits for it.
 func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, error)) (none T, _ error) {
-	came := make(chan callResult[T], 1)
+	results := make(chan callResult[T], 1)
 	g.calls.begin()
 	go func() {
 		defer g.calls.end()
 		res := callResult[T]{broken: true}
 		defer func() {
 			res.panicked = recover() // re-raised by await, or dropped if await has returned
-			came <- res
+			results <- res
 		}()
 		res.value, res.err = f(ctx)
 		res.broken = false
 	}()
 	select {
-	case res := <-came:
+	case res := <-results:
 		return res.propagate()
 	case <-ctx.Done():
 	}
 	t := g.config.Clock.NewTimer(g.gracePeriod())
 	defer t.Stop()
 	select {
-	case res := <-came:
+	case res := <-results:
 		return res.propagate()
 	case <-t.C():
 		return none, fmt.Errorf("no reply from store: %w", ctx.Err())

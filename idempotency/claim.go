@@ -76,11 +76,13 @@ func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim,
 // only briefly for the store and retries in the background.
 func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
 	detached := context.WithoutCancel(ctx)
-	while, once := ctx, retryPolicy{1, g.config.StoreTimeout / 4}
+	abandonCtx := ctx
+	once := retryPolicy{1, g.config.StoreTimeout / 4}
 	if ctx.Err() != nil {
-		while, once = detached, retryPolicy{1, g.gracePeriod()}
+		abandonCtx = detached
+		once = retryPolicy{1, g.gracePeriod()}
 	}
-	err := g.abandon(while, ex, once)
+	err := g.abandon(abandonCtx, ex, once)
 	if err != nil && !isDefinite(err) && ctx.Err() != nil {
 		g.runAfter(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
 	}

@@ -32,11 +32,15 @@ func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (
 		if _, listed := keys[k]; listed {
 			continue
 		}
-		switch r, err := s.Get(ctx, k); {
-		case errors.Is(err, ErrNotFound):
-		case err != nil:
+		r, err := s.Get(ctx, k)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		}
+		if err != nil {
 			return nil, err
-		case r.State == StateUnknown, r.State == StateInProgress && r.Attempt > 1:
+		}
+		takenOver := r.State == StateInProgress && r.Attempt > 1
+		if r.State == StateUnknown || takenOver {
 			keys[k] = struct{}{}
 		}
 	}

@@ -15,8 +15,8 @@ const (
 	// failedPollInterval follows a claim that failed, which takes up to four calls.
 	failedPollInterval = 4 * pollInterval
 
-	// burstPatience is how long a new call waits for the claim of an identical call.
-	burstPatience = 250 * time.Millisecond
+	// burstTimeout is how long a new call waits for the claim of an identical call.
+	burstTimeout = 250 * time.Millisecond
 
 	// claimGrace is how long a claim may continue after its caller has given up. A canceled claim
 	// can reach the store after the call that abandons it, and then blocks the key. Browsers
@@ -63,15 +63,15 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
 	// A burst needs only two claims: one starts the execution, and the next opens the room.
 	for range 2 {
-		ahead := g.rooms.startClaim(id)
-		if ahead == nil {
+		earlierClaimDone := g.rooms.startClaim(id)
+		if earlierClaimDone == nil {
 			defer g.rooms.endClaim(id)
 			break
 		}
-		brief, cancel := context.WithTimeout(ctx, burstPatience)
+		burstCtx, cancel := context.WithTimeout(ctx, burstTimeout)
 		select {
-		case <-ahead:
-		case <-brief.Done():
+		case <-earlierClaimDone:
+		case <-burstCtx.Done():
 		}
 		cancel()
 	}
@@ -144,9 +144,9 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 
 // claimWithGrace calls c.claim with a context that ends claimGrace after ctx.
 func claimWithGrace(ctx context.Context, c claimer) (Claim, error) {
-	graced, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(claimGrace, cancel) })
 	defer stop()
-	return c.claim(graced)
+	return c.claim(graceCtx)
 }

@@ -37,7 +37,7 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (do
 
 func (rec *record) markSuccess(response []byte, now time.Time, retention time.Duration) {
 	rec.State, rec.Response = idempotency.StateSuccess, bytes.Clone(response)
-	rec.Reason, rec.LeaseUntil, rec.taken = "", time.Time{}, 0
+	rec.Reason, rec.LeaseUntil, rec.priorState = "", time.Time{}, 0
 	rec.extendRetention(now, retention)
 }
 
@@ -62,10 +62,12 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 		case rec.owner != r.Owner || rec.State == idempotency.StateSuccess:
 			return idempotency.ErrLeaseLost
 		case rec.State == idempotency.StateUnknown: // already released by this owner
-		case rec.taken == 0 || r.Reconciled:
+			return nil
+		case rec.priorState == 0 || r.Reconciled:
 			delete(s.records, r.Key)
 		default:
-			rec.State, rec.LeaseUntil = idempotency.StateUnknown, now
+			rec.State = idempotency.StateUnknown
+			rec.LeaseUntil = now
 		}
 		return nil
 	})

@@ -29,8 +29,8 @@ type Store struct {
 // record adds the store's private fields to an idempotency.Record.
 type record struct {
 	idempotency.Record
-	owner idempotency.Token
-	taken idempotency.State // state before the takeover; zero if the owner created the record
+	owner      idempotency.Token
+	priorState idempotency.State // state before the takeover; zero if the owner created the record
 }
 
 // New returns an empty Store that reads the time from c. If c is nil,
@@ -66,7 +66,8 @@ const evictionSampleSize = 4
 func (s *Store) evictExpired(now time.Time) {
 	n := 0
 	for k := range s.records {
-		if n++; n > evictionSampleSize {
+		n++
+		if n > evictionSampleSize {
 			return
 		}
 		s.lookup(k, now)
@@ -105,14 +106,14 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	case live:
 		return rec.toClaim(idempotency.Undecided, now), nil
 	default:
-		rec.taken = rec.State
+		rec.priorState = rec.State
 		rec.assignOwner(r, now)
 	}
-	if rec.taken == 0 {
+	if rec.priorState == 0 {
 		return rec.toClaim(idempotency.Created, now), nil
 	}
 	c := rec.toClaim(idempotency.Takeover, now)
-	c.Record.State = rec.taken
+	c.Record.State = rec.priorState
 	return c, nil
 }
 
@@ -206,7 +207,10 @@ func (s *Store) listMatching(f idempotency.Filter) []idempotency.Record {
 	var found []idempotency.Record
 	for k := range s.records {
 		rec := s.lookup(k, now)
-		if rec == nil || f.State != 0 && rec.State != f.State {
+		if rec == nil {
+			continue
+		}
+		if f.State != 0 && rec.State != f.State {
 			continue
 		}
 		if f.Due && (rec.State == idempotency.StateSuccess || now.Before(rec.LeaseUntil)) {

@@ -79,22 +79,22 @@ func (s *Store) checkDriver(ctx context.Context, writable bool) error {
 // validate returns the reasons why the server is unsuitable for storing records in
 // table.
 func (f serverInfo) validate(table string) (errs []error) {
-	wrong := func(is bool, format string, args ...any) {
-		if is {
+	reportIf := func(failed bool, format string, args ...any) {
+		if failed {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	wrong(f.version < minVersion, "pgstore: server_version_num is %d: want %d or later", f.version, minVersion)
-	wrong(f.standby, "pgstore: server cannot accept writes because it is a standby: connect to the primary")
-	wrong(!f.standby && f.readOnly != "off", "pgstore: transactions are read-only: set default_transaction_read_only to off for this user and database")
-	wrong(f.isolation != "read committed", "pgstore: default_transaction_isolation is %q: concurrent claims would fail; set it to read committed", f.isolation)
-	wrong(f.commit == "off", "pgstore: synchronous_commit is off: a crash can lose records; set it to on")
-	wrong(f.fsync != "on", "pgstore: fsync is %s: a crash can lose records or corrupt the database; set it to on", f.fsync)
-	wrong(f.fullPages != "on", "pgstore: full_page_writes is %s: a crash can corrupt the database; set it to on", f.fullPages)
-	wrong(f.standbys > 0 && f.names == "", "pgstore: server has %d standby(s) but synchronous_standby_names is empty: a failover can lose recent records", f.standbys)
-	wrong(f.standbys > 0 && f.names != "" && f.commit == "local", "pgstore: synchronous_commit is local: a failover can lose recent records; set it to on")
-	wrong(f.table == "", "pgstore: table %s not found (search_path is %s): create it with Store.Schema, or include its schema in Config.Table", table, f.path)
-	wrong(f.table == "u", "pgstore: table %s is unlogged: a crash deletes all records; run ALTER TABLE … SET LOGGED", table)
+	reportIf(f.version < minVersion, "pgstore: server_version_num is %d: want %d or later", f.version, minVersion)
+	reportIf(f.standby, "pgstore: server cannot accept writes because it is a standby: connect to the primary")
+	reportIf(!f.standby && f.readOnly != "off", "pgstore: transactions are read-only: set default_transaction_read_only to off for this user and database")
+	reportIf(f.isolation != "read committed", "pgstore: default_transaction_isolation is %q: concurrent claims would fail; set it to read committed", f.isolation)
+	reportIf(f.commit == "off", "pgstore: synchronous_commit is off: a crash can lose records; set it to on")
+	reportIf(f.fsync != "on", "pgstore: fsync is %s: a crash can lose records or corrupt the database; set it to on", f.fsync)
+	reportIf(f.fullPages != "on", "pgstore: full_page_writes is %s: a crash can corrupt the database; set it to on", f.fullPages)
+	reportIf(f.standbys > 0 && f.names == "", "pgstore: server has %d standby(s) but synchronous_standby_names is empty: a failover can lose recent records", f.standbys)
+	reportIf(f.standbys > 0 && f.names != "" && f.commit == "local", "pgstore: synchronous_commit is local: a failover can lose recent records; set it to on")
+	reportIf(f.table == "", "pgstore: table %s not found (search_path is %s): create it with Store.Schema, or include its schema in Config.Table", table, f.path)
+	reportIf(f.table == "u", "pgstore: table %s is unlogged: a crash deletes all records; run ALTER TABLE … SET LOGGED", table)
 	return errs
 }
 
@@ -121,8 +121,8 @@ func (s *Store) probePool(ctx context.Context) error {
 		return nil
 	}
 	err := context.Cause(ctx) // the first error, or the caller's cause if it canceled first
-	for _, odd := range []error{errMixed, idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
-		if errors.Is(err, odd) { // no other client uses the probe records, so suspect a pooler
+	for _, symptom := range []error{errMixed, idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
+		if errors.Is(err, symptom) { // no other client uses the probe records, so suspect a pooler
 			return fmt.Errorf("pgstore: check: %w: %s", err, poolerRemedy)
 		}
 	}
@@ -136,9 +136,9 @@ func (s *Store) probeConn(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	alone := &Store{s.pool, conn, s.stmts}
+	connStore := &Store{s.pool, conn, s.stmts}
 	for range probesPerConn {
-		if err := alone.probeLifecycle(ctx); err != nil {
+		if err := connStore.probeLifecycle(ctx); err != nil {
 			return err
 		}
 	}

@@ -52,9 +52,9 @@ func sqlState(err error) string {
 	if err == nil {
 		return ""
 	}
-	var said interface{ SQLState() string }
-	if !errors.As(err, &said) {
+	var serverErr interface{ SQLState() string }
+	if !errors.As(err, &serverErr) {
 		return ""
 	}
-	return said.SQLState()
+	return serverErr.SQLState()
 }

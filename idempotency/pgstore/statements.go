@@ -55,7 +55,7 @@ func buildStatements(table string) (statements, error) {
 	}
 	badSchema := qualified && !isValidIdentifier(schema)
 	if badSchema || !isValidIdentifier(name) {
-		return statements{}, fmt.Errorf("is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
+		return statements{}, fmt.Errorf("is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, maxNameLen)
 	}
 	quoted := `"` + name + `"`
 	full, schemaExpr := quoted, "current_schema()"
@@ -79,16 +79,26 @@ func buildStatements(table string) (statements, error) {
 	}, nil
 }
 
-// longestName is the maximum length of a table or schema name. It leaves room
+// maxNameLen is the maximum length of a table or schema name. It leaves room
 // for index name suffixes, because PostgreSQL truncates identifiers to 63 bytes
 // without an error.
-const longestName = 50
+const maxNameLen = 50
 
 // isValidIdentifier reports whether name can be quoted, as an identifier or in
 // a string constant, without escaping or truncation.
 func isValidIdentifier(name string) bool {
-	odd := func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_')
+	if name == "" || len(name) > maxNameLen {
+		return false
 	}
-	return name != "" && len(name) <= longestName && (name[0] < '0' || name[0] > '9') && !strings.ContainsFunc(name, odd)
+	startsWithDigit := '0' <= name[0] && name[0] <= '9'
+	return !startsWithDigit && !strings.ContainsFunc(name, invalidNameRune)
+}
+
+// invalidNameRune reports whether r is not an ASCII letter, digit or underscore.
+func invalidNameRune(r rune) bool {
+	switch {
+	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9', r == '_':
+		return false
+	}
+	return true
 }

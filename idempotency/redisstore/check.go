@@ -61,35 +61,35 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 
 // checkServerInfo returns an error if the INFO fields show that the server is
 // unsuitable for storing records.
-func checkServerInfo(fact map[string]string) error {
-	if fact["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
+func checkServerInfo(fields map[string]string) error {
+	if fields["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
 		return errors.New("redisstore: server is loading its data: check again when it has finished")
 	}
 	var errs []error
-	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	major, _, _ := strings.Cut(fact["redis_version"], ".")
+	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	major, _, _ := strings.Cut(fields["redis_version"], ".")
 	if v, err := strconv.Atoi(major); err != nil || v < minVersion {
-		wrong("redisstore: server version is %q: want %d or later", fact["redis_version"], minVersion)
+		report("redisstore: server version is %q: want %d or later", fields["redis_version"], minVersion)
 	}
-	if fact["role"] != "master" {
-		wrong("redisstore: server role is %q: want master", fact["role"])
+	if fields["role"] != "master" {
+		report("redisstore: server role is %q: want master", fields["role"])
 	}
-	if policy := fact["maxmemory_policy"]; policy != "noeviction" && fact["maxmemory"] != "0" {
-		wrong("redisstore: maxmemory-policy is %q: records can be evicted when memory is low; set it to noeviction", policy)
+	if policy := fields["maxmemory_policy"]; policy != "noeviction" && fields["maxmemory"] != "0" {
+		report("redisstore: maxmemory-policy is %q: records can be evicted when memory is low; set it to noeviction", policy)
 	}
-	if fact["aof_enabled"] != "1" {
-		wrong("redisstore: appendonly is off: a restart can lose records; set it to yes")
+	if fields["aof_enabled"] != "1" {
+		report("redisstore: appendonly is off: a restart can lose records; set it to yes")
 	}
 	return errors.Join(errs...)
 }
 
 // parseInfo returns the fields of an INFO reply.
 func parseInfo(info string) map[string]string {
-	fact := map[string]string{}
+	fields := map[string]string{}
 	for line := range strings.Lines(info) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			fact[name] = value
+			fields[name] = value
 		}
 	}
-	return fact
+	return fields
 }

@@ -38,7 +38,8 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 // listMaster yields the records on one server and reports whether iteration should
 // continue.
 func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempotency.Filter, yield func(idempotency.Record, error) bool) bool {
-	for cursor := uint64(0); ; {
+	var cursor uint64
+	for {
 		names, next, err := master.Scan(ctx, cursor, escapeGlob(s.prefix)+"*", scanCount).Result()
 		if err != nil {
 			yield(idempotency.Record{}, redactedError{err})
@@ -50,18 +51,21 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 				continue
 			}
 			r, err := s.getIfMatches(ctx, master, k, f)
-			switch {
-			case errors.Is(err, idempotency.ErrNotFound):
-			case err != nil:
+			if errors.Is(err, idempotency.ErrNotFound) {
+				continue
+			}
+			if err != nil {
 				yield(idempotency.Record{}, redactedError{err})
 				return false
-			case !yield(r, nil):
+			}
+			if !yield(r, nil) {
 				return false
 			}
 		}
-		if cursor = next; cursor == 0 {
+		if next == 0 {
 			return true
 		}
+		cursor = next
 	}
 }
 
@@ -69,7 +73,8 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 // unless f can match completed records. This avoids reading those records,
 // which are the majority and hold large responses.
 func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f idempotency.Filter) []string {
-	if !f.Due && (f.State == 0 || f.State == idempotency.StateSuccess) || len(names) == 0 {
+	matchesCompleted := !f.Due && (f.State == 0 || f.State == idempotency.StateSuccess)
+	if matchesCompleted || len(names) == 0 {
 		return names
 	}
 	var states []*redis.SliceCmd
@@ -79,35 +84,40 @@ func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f 
 		}
 		return nil
 	}) // on failure the name is kept, and reading the record reports the error
-	var open []string
+	var unfinished []string
 	for i, state := range states {
-		if is := state.Val(); len(is) == 0 || is[0] != "S" {
-			open = append(open, names[i])
+		if fields := state.Val(); len(fields) == 0 || fields[0] != "S" {
+			unfinished = append(unfinished, names[i])
 		}
 	}
-	return open
+	return unfinished
 }
 
 // getIfMatches returns the record for k if it matches f, and ErrNotFound otherwise.
 // Keys that hold other data or are migrating to another server also yield
 // ErrNotFound, so that they do not abort a sweep.
 func (s *Store) getIfMatches(ctx context.Context, master redis.Cmdable, k idempotency.Key, f idempotency.Filter) (idempotency.Record, error) {
-	answer, err := getScript.Run(ctx, master, []string{s.prefix + k.String()}).Slice()
+	reply, err := getScript.Run(ctx, master, []string{s.prefix + k.String()}).Slice()
 	if hasErrorCode(err, "MOVED", "ASK") { // the slot is migrating; a cluster client follows the redirect
-		answer, err = s.runScript(ctx, getScript, k).Slice()
+		reply, err = s.runScript(ctx, getScript, k).Slice()
 	}
 	switch {
-	case hasErrorCode(err, "WRONGTYPE", "MOVED", "ASK") || err == nil && len(answer) == 0:
+	case hasErrorCode(err, "WRONGTYPE", "MOVED", "ASK"):
 		return idempotency.Record{}, idempotency.ErrNotFound
 	case err != nil:
 		return idempotency.Record{}, err
+	case len(reply) == 0:
+		return idempotency.Record{}, idempotency.ErrNotFound
 	}
-	r, now, err := readRecord(k, answer)
+	r, now, err := readRecord(k, reply)
 	if err != nil {
 		return idempotency.Record{}, err
 	}
+	if f.State != 0 && r.State != f.State {
+		return idempotency.Record{}, idempotency.ErrNotFound
+	}
 	due := r.State != idempotency.StateSuccess && !now.Before(r.LeaseUntil)
-	if f.State != 0 && r.State != f.State || f.Due && !due {
+	if f.Due && !due {
 		return idempotency.Record{}, idempotency.ErrNotFound
 	}
 	return r, nil

@@ -83,25 +83,26 @@ func testConcurrentTakeover(t *fixture) {
 // so that claims overlap every stage of another owner's Abandon.
 func testClaimRacesWithAbandon(t *fixture) {
 	const owners, turns = 8, 40
-	var inside, ran atomic.Int32
+	var activeOwners, ran atomic.Int32
 	var all sync.WaitGroup
 	for i := range owners {
 		all.Go(func() {
 			for turn := range turns {
 				owner := idempotency.Token(fmt.Sprint("owner ", i, " turn ", turn))
 				c, err := t.Store.Claim(t.Context(), t.newClaimRequest(owner))
-				if err != nil || c.Outcome != idempotency.Created && c.Outcome != idempotency.InProgress {
+				expected := c.Outcome == idempotency.Created || c.Outcome == idempotency.InProgress
+				if err != nil || !expected {
 					t.Errorf("Claim = %v, %v, want CREATED or IN_PROGRESS", c.Outcome, err)
 					return
 				}
 				if c.Outcome == idempotency.InProgress {
 					continue
 				}
-				if n := inside.Add(1); n != 1 {
+				if n := activeOwners.Add(1); n != 1 {
 					t.Errorf("got %d concurrent owners, want 1", n)
 				}
 				ran.Add(1)
-				inside.Add(-1)
+				activeOwners.Add(-1)
 				if err := t.abandon(owner, false); err != nil {
 					t.Errorf("abandon: %v", err)
 				}
@@ -174,7 +175,7 @@ func testAlternateFingerprints(t *fixture) {
 }
 
 func testInvalidClaims(t *fixture) {
-	for name, lacking := range map[string]func(*idempotency.ClaimRequest){
+	for name, invalidate := range map[string]func(*idempotency.ClaimRequest){
 		"no lease":           func(r *idempotency.ClaimRequest) { r.Lease = 0 },
 		"no retention":       func(r *idempotency.ClaimRequest) { r.Retention = 0 },
 		"no owner":           func(r *idempotency.ClaimRequest) { r.Owner = "" },
@@ -184,7 +185,7 @@ func testInvalidClaims(t *fixture) {
 		"invalid UTF-8":      func(r *idempotency.ClaimRequest) { r.Alternates = []fingerprint.Print{"v1:\xff"} },
 	} {
 		r := t.newClaimRequest("a")
-		lacking(&r)
+		invalidate(&r)
 		_, err := t.Store.Claim(t.Context(), r)
 		t.wantError(name, err, idempotency.ErrInvalid)
 	}
@@ -192,15 +193,15 @@ func testInvalidClaims(t *fixture) {
 	t.wantError("Get after invalid claims", err, idempotency.ErrNotFound)
 
 	// A claim that omits the optional fields must still exclude other owners.
-	bare := t.newClaimRequest("a")
-	bare.Holder, bare.Alternates = "", nil
-	c, err := t.Store.Claim(t.Context(), bare)
+	minimal := t.newClaimRequest("a")
+	minimal.Holder, minimal.Alternates = "", nil
+	c, err := t.Store.Claim(t.Context(), minimal)
 	if err != nil || c.Outcome != idempotency.Created {
 		t.Fatalf("Claim without optional fields = %v, %v, want CREATED", c.Outcome, err)
 	}
-	bare.Owner = "b"
+	minimal.Owner = "b"
 	for range 2 {
-		c, err = t.Store.Claim(t.Context(), bare)
+		c, err = t.Store.Claim(t.Context(), minimal)
 		if err != nil || c.Outcome != idempotency.InProgress {
 			t.Errorf("Claim by a second owner = %v, %v, want IN_PROGRESS", c.Outcome, err)
 		}
@@ -209,7 +210,7 @@ func testInvalidClaims(t *fixture) {
 
 func testRenew(t *fixture) {
 	first := t.claim("a", idempotency.Created)
-	if off := (first.Left - lease).Abs(); off > time.Minute {
+	if diff := (first.Left - lease).Abs(); diff > time.Minute {
 		t.Errorf("Claim.Left = %v, want %v", first.Left, lease)
 	}
 	for range 3 {
@@ -217,10 +218,10 @@ func testRenew(t *fixture) {
 		t.must(t.renew("a"))
 	}
 	c := t.claim("b", idempotency.InProgress)
-	if off := (c.Left - lease).Abs(); off > time.Minute {
+	if diff := (c.Left - lease).Abs(); diff > time.Minute {
 		t.Errorf("Claim.Left after Renew = %v, want %v", c.Left, lease)
 	}
-	if off := (c.Age - 2*lease).Abs(); off > time.Minute {
+	if diff := (c.Age - 2*lease).Abs(); diff > time.Minute {
 		t.Errorf("Claim.Age = %v, want %v", c.Age, 2*lease)
 	}
 	t.wantError("Renew by a different owner", t.renew("b"), idempotency.ErrLeaseLost)
@@ -263,7 +264,7 @@ func testRecordFields(t *fixture) {
 	if r.LeaseUntil.Sub(r.StartedAt) != lease || !r.StartedAt.Equal(c.Record.StartedAt) {
 		t.Errorf("StartedAt = %v (Claim returned %v), LeaseUntil = %v, want equal start times and LeaseUntil one lease later", r.StartedAt, c.Record.StartedAt, r.LeaseUntil)
 	}
-	if off := r.ExpiresAt.Sub(r.StartedAt) - retention; off.Abs() > time.Minute {
+	if diff := r.ExpiresAt.Sub(r.StartedAt) - retention; diff.Abs() > time.Minute {
 		t.Errorf("StartedAt = %v, ExpiresAt = %v, want them one retention period apart", r.StartedAt, r.ExpiresAt)
 	}
 	t.must(t.markUnknown("a"))

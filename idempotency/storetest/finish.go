@@ -130,7 +130,7 @@ func testMarkUnknown(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.must(t.markUnknown("a"))
 	c := t.claim("b", idempotency.Undecided)
-	if off := (c.Left - pause).Abs(); off > time.Minute || c.Record.Reason != "the gateway was silent" {
+	if diff := (c.Left - pause).Abs(); diff > time.Minute || c.Record.Reason != "the gateway was silent" {
 		t.Errorf("Left = %v, Reason = %q, want the pause and reason passed to MarkUnknown", c.Left, c.Record.Reason)
 	}
 	t.wantError("Renew after MarkUnknown", t.renew("a"), idempotency.ErrLeaseLost)

@@ -90,10 +90,10 @@ func testExpiredRecord(t *fixture) {
 // produce an expiry time in the past.
 func testMaxDuration(t *fixture) {
 	const forever = time.Duration(math.MaxInt64)
-	const far = 100 * 365 * 24 * time.Hour
+	const century = 100 * 365 * 24 * time.Hour
 	kept := func(what string) {
 		t.Helper()
-		if r := t.get(); time.Until(r.ExpiresAt) < far {
+		if r := t.get(); time.Until(r.ExpiresAt) < century {
 			t.Errorf("%s: ExpiresAt = %v, want at least 100 years from now", what, r.ExpiresAt)
 		}
 	}
@@ -105,7 +105,7 @@ func testMaxDuration(t *fixture) {
 	t.must(t.Store.Renew(t.Context(), idempotency.RenewRequest{Key: t.key, Owner: "a", Lease: forever, Retention: forever}))
 	kept("renewed")
 	t.elapse(time.Hour)
-	if c := t.claim("b", idempotency.InProgress); c.Left < far {
+	if c := t.claim("b", idempotency.InProgress); c.Left < century {
 		t.Errorf("Left for the maximum lease = %v, want at least 100 years", c.Left)
 	}
 	t.must(t.Store.MarkUnknown(t.Context(), idempotency.UnknownRequest{Key: t.key, Owner: "a", Pause: forever, Retention: forever}))

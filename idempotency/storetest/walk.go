@@ -127,7 +127,7 @@ func (w *randomWalk) resolveBoth(happened bool) {
 // checkRecord compares the stored record with the model.
 func (w *randomWalk) checkRecord() {
 	r, err := w.Store.Get(w.Context(), w.key)
-	if !w.there {
+	if !w.exists {
 		w.checkResult(unwrapSentinel(err), idempotency.ErrNotFound, "get")
 		return
 	}
