@@ -94,14 +94,18 @@ func (r *reader) prepare(json []byte, limits Limits, normalize func([]byte) []by
 		return 0, &InputError{limits.Bytes, ErrTooLarge,
 			fmt.Sprintf("want at most %d bytes, got %d", limits.Bytes, len(json))}
 	}
-	r.in, r.limit = json, limits.Depth
-	if r.invalid = r.document(measuring, output{}); r.invalid != nil {
+	r.in = json
+	r.limit = limits.Depth
+	r.invalid = r.document(measuring, output{})
+	if r.invalid != nil {
 		// Prefer a duplicate name that precedes the error, if it can be found
 		// without allocating.
 		return 0, r.document(indexing, output{})
 	}
 	if normalize != nil {
-		r.normalize, r.scratch, r.objects = normalize, make([]byte, r.scratchSize), 0
+		r.normalize = normalize
+		r.scratch = make([]byte, r.scratchSize)
+		r.objects = 0 // the next pass counts them again
 		if err := r.document(measuring, output{}); err != nil {
 			return 0, err
 		}

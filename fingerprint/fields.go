@@ -143,7 +143,7 @@ func (f *Fields) add(name string, value []byte) *Fields {
 		return f.reject(name, fmt.Errorf("%w: want a UTF-8 field name", ErrUnicode))
 	}
 	name = string(f.scheme.Text([]byte(name)))
-	if _, there := f.values[name]; there {
+	if _, exists := f.values[name]; exists {
 		return f.reject(name, fmt.Errorf("%w: want unique field names", ErrDuplicate))
 	}
 	f.values[name] = value

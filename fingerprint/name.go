@@ -152,7 +152,9 @@ type nameSet struct {
 // add adds a name to s. If the input is known to be invalid, s does not grow,
 // and ignores new names once it is full.
 func (s *nameSet) add(r *reader, name nameRef) {
-	s.unsorted = s.unsorted || s.last != 0 && r.compareNames(s.last, name) > 0
+	if !s.unsorted && s.last != 0 {
+		s.unsorted = r.compareNames(s.last, name) > 0
+	}
 	s.last = name
 	i := s.find(r, name)
 	if s.slots[i] != 0 {

@@ -32,15 +32,21 @@ func (r *reader) number() error {
 	var fraction []byte
 	if r.peek() == '.' {
 		r.at++
-		if fraction = r.digits(); len(fraction) == 0 {
+		fraction = r.digits()
+		if len(fraction) == 0 {
 			return r.unexpected("want a digit after the decimal point")
 		}
 	}
-	d.head, d.tail, d.point = whole, trimZeros(fraction), int64(len(whole))
+	d.head = whole
+	d.tail = trimZeros(fraction)
+	d.point = int64(len(whole))
 	switch {
 	case whole[0] == '0':
 		digits := bytes.TrimLeft(d.tail, "0")
-		d.head, d.tail, d.point = nil, digits, int64(len(digits)-len(d.tail))
+		leadingZeros := len(d.tail) - len(digits)
+		d.head = nil
+		d.tail = digits
+		d.point = -int64(leadingZeros)
 	case len(d.tail) == 0:
 		d.head = trimZeros(whole)
 	}
@@ -110,8 +116,14 @@ const exponentClamp = 1e17
 // len returns the number of digits.
 func (d *decimal) len() int { return len(d.head) + len(d.tail) }
 
+// inRange reports whether d is zero or its exponent in normalized scientific
+// notation has a magnitude of at most maxExponent.
 func (d *decimal) inRange() bool {
-	return d.len() == 0 || -maxExponent <= d.point-1 && d.point-1 <= maxExponent
+	if d.len() == 0 {
+		return true
+	}
+	exponent := d.point - 1
+	return -maxExponent <= exponent && exponent <= maxExponent
 }
 
 // write writes d in ECMAScript number format, but without rounding.

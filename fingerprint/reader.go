@@ -34,14 +34,18 @@ type reader struct {
 
 // document makes one pass over the whole input, writing to out.
 func (r *reader) document(p pass, out output) error {
-	r.pass, r.out, r.at, r.depth = p, out, 0, 0
+	r.pass = p
+	r.out = out
+	r.at = 0
+	r.depth = 0
 	if err := r.skipBOM(); err != nil {
 		return err
 	}
 	if err := r.value(); err != nil {
 		return err
 	}
-	if r.next(); r.at < len(r.in) {
+	r.next() // white space may follow the value
+	if r.at < len(r.in) {
 		return r.unexpected("want end of input after the top-level value")
 	}
 	return nil

@@ -32,7 +32,11 @@ func (r *reader) text() (normal []byte, changed bool, err error) {
 func (r *reader) raw() (raw []byte, escapes bool, err error) {
 	r.at++
 	from := r.at
-	for r.at += plainPrefix(r.in[r.at:]); r.peek() != '"'; r.at += plainPrefix(r.in[r.at:]) {
+	for {
+		r.at += plainPrefix(r.in[r.at:])
+		if r.peek() == '"' {
+			break
+		}
 		switch {
 		case r.at == len(r.in):
 			return nil, false, r.unexpected(`want " at the end of a string`)
@@ -41,7 +45,8 @@ func (r *reader) raw() (raw []byte, escapes bool, err error) {
 		}
 		// Skip the backslash and the escaped byte, which may be a quote.
 		escapes = true
-		if r.at++; r.peek() < ' ' {
+		r.at++
+		if r.peek() < ' ' {
 			return nil, false, r.unexpected(`want one of "\/bfnrtu after \`)
 		}
 		r.at++
@@ -152,7 +157,8 @@ func decodeEscape(s []byte) (c rune, n int, bad *InputError) {
 		if bytes.HasPrefix(s[6:], []byte(`\u`)) {
 			low, _ = hex4(s[8:])
 		}
-		if c = utf16.DecodeRune(unit, low); c == utf8.RuneError {
+		c = utf16.DecodeRune(unit, low)
+		if c == utf8.RuneError {
 			return 0, 0, badSurrogate
 		}
 		return c, 12, nil
