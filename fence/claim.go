@@ -84,11 +84,11 @@ func (name Table) claim(ctx context.Context, s session, resource string, t Token
 	if err != nil {
 		return err
 	}
-	entered, err := s.exec(ctx, fmt.Sprintf(claim, table), resource, int64(t))
+	rowsAffected, err := s.exec(ctx, fmt.Sprintf(claim, table), resource, int64(t))
 	if err != nil {
 		return fmt.Errorf("fence: claim %q: %w", resource, err)
 	}
-	if entered == 0 {
+	if rowsAffected == 0 {
 		return fmt.Errorf("%w: claim %q with token %s", ErrStale, resource, t)
 	}
 	return nil

@@ -29,12 +29,27 @@ const maxNameLen = 63
 // quoted returns name as a quoted SQL identifier. It accepts only simple ASCII
 // names, which need no escaping.
 func quoted(name string) (string, error) {
-	if name == "" || len(name) > maxNameLen || '0' <= name[0] && name[0] <= '9' || strings.ContainsFunc(name, invalidNameRune) {
+	if !isValidIdentifier(name) {
 		return "", fmt.Errorf("fence: invalid SQL identifier %q: want 1 to %d ASCII letters, digits or underscores, not starting with a digit", name, maxNameLen)
 	}
 	return `"` + name + `"`, nil
 }
 
+// isValidIdentifier reports whether name has 1 to maxNameLen ASCII letters, digits
+// or underscores, and does not start with a digit.
+func isValidIdentifier(name string) bool {
+	if name == "" || len(name) > maxNameLen {
+		return false
+	}
+	startsWithDigit := '0' <= name[0] && name[0] <= '9'
+	return !startsWithDigit && !strings.ContainsFunc(name, invalidNameRune)
+}
+
+// invalidNameRune reports whether r is not an ASCII letter, digit or underscore.
 func invalidNameRune(r rune) bool {
-	return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_')
+	switch {
+	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9', r == '_':
+		return false
+	}
+	return true
 }
