@@ -76,22 +76,27 @@ func queryKind(text string) string {
 	return ""
 }
 
-// parseGroup parses the normalized URL of a group.
+// parseGroup parses the normalized URL of a group. If the URL is invalid and appears
+// to have unencoded credentials, the error is errEncoding.
 func parseGroup(text, kind string) (Address, error) {
-	var addr Address
-	u, query, err := checkGroupURL(text, kind)
-	switch {
-	case err != nil:
-	case kind == kindSentinel:
-		addr, err = parseSentinel(u, query)
-	default:
-		addr, err = parseCluster(u, query)
-	}
+	addr, err := parseGroupURL(text, kind)
 	// An @ is valid in the credentials of a query.
 	if err != nil && hasUnencodedCredentials(queryCredentials.ReplaceAllString(text, "")) {
 		err = errEncoding
 	}
 	return addr, err
+}
+
+// parseGroupURL checks the URL text and passes it to the parser for its kind of group.
+func parseGroupURL(text, kind string) (Address, error) {
+	u, query, err := checkGroupURL(text, kind)
+	if err != nil {
+		return Address{}, err
+	}
+	if kind == kindSentinel {
+		return parseSentinel(u, query)
+	}
+	return parseCluster(u, query)
 }
 
 // checkGroupURL applies the checks that both kinds of group need. It returns the

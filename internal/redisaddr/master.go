@@ -45,8 +45,9 @@ type Server interface {
 // AskSentinel returns the address of the named master according to the sentinel s.
 func AskSentinel(ctx context.Context, s Server, name string) (string, error) {
 	reply, err := s.Do(ctx, "sentinel", "get-master-addr-by-name", name).StringSlice()
+	noAddress := err == nil && len(reply) != 2
 	switch {
-	case errors.Is(err, redis.Nil) || err == nil && len(reply) != 2:
+	case errors.Is(err, redis.Nil) || noAddress:
 		return "", fmt.Errorf("no master is named %q: check master_name", name)
 	case err != nil:
 		return "", err

@@ -157,14 +157,18 @@ func appendEntries(entries []string, part string) (_ []string, rest string) {
 		sep := part[at[0]:at[1]]
 		inURL = inURL || strings.Contains(part[scanned:at[0]], "?")
 		scanned = at[1]
-		if at[1] < len(part) && (at[0] < credentialsEnd || inURL && strings.Trim(sep, ",; ") == "") {
+		atEnd := at[1] == len(part)
+		inCredentials := at[0] < credentialsEnd
+		belongsToURL := inURL && strings.Trim(sep, ",; ") == ""
+		if !atEnd && (inCredentials || belongsToURL) {
 			continue
 		}
 		entries = append(entries, part[start:at[0]])
 		for range strings.Count(sep, ",") + strings.Count(sep, ";") - 1 {
 			entries = append(entries, "")
 		}
-		start, inURL = at[1], false
+		start = at[1]
+		inURL = false
 	}
 	return entries, part[start:]
 }

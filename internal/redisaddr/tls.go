@@ -65,7 +65,8 @@ func (c *Contact) ExplainTLS(err error, opts *redis.Options) error {
 	// A plaintext server usually waits for more input, so the handshake times
 	// out. Unlike a dial or read timeout, that error is not a net.OpError.
 	netErr, ok := errors.AsType[net.Error](err)
-	if ok && netErr.Timeout() && !errors.As(err, new(*net.OpError)) || errors.As(err, new(tls.RecordHeaderError)) {
+	handshakeTimedOut := ok && netErr.Timeout() && !errors.As(err, new(*net.OpError))
+	if handshakeTimedOut || errors.As(err, new(tls.RecordHeaderError)) {
 		return fmt.Errorf("%w (if this port does not use TLS, use redis://)", err)
 	}
 	return err
