@@ -27,8 +27,10 @@ var clientRejected = regexp.MustCompile(`tls: (?:certificate required|(?:bad|uns
 // Of classifies err. It recognizes a server's alerts by their text, because their type
 // is not exported and go-redis may remove the net.OpError around them.
 func Of(err error) Kind {
+	if err == nil {
+		return Other
+	}
 	switch {
-	case err == nil:
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return UnknownAuthority
 	case errors.As(err, new(x509.HostnameError)):
