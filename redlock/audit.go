@@ -105,14 +105,14 @@ func (a auditor) queryAll(ctx context.Context, nodes []Node, group *errgroup.Gro
 	}
 	// Hide ctx's deadline from the nodes. Otherwise a query could time out just
 	// before ctx is done and be reported as a node failure.
-	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	queryCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	key := a.cfg.KeyPrefix + "audit:" + string(newToken())
 
 	answers, done := make([]audit.Answer, len(nodes)), make(chan struct{}, len(nodes))
 	for i, n := range nodes {
 		group.Go(func() error {
-			answers[i] = a.query(asking, n, key)
+			answers[i] = a.query(queryCtx, n, key)
 			done <- struct{}{}
 			return nil
 		})
@@ -138,15 +138,15 @@ const auditRoundTrips = 12
 // query reads the facts and the marker of n on a new connection.
 func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	answer := audit.Answer{Node: n.String()}
-	patience := max(redisnode.DialTimeout, 2*a.nodeTimeout)
-	conn, err := n.Connect(ctx, 2*patience) // doubled so that the timeout below fires first
+	timeout := max(redisnode.DialTimeout, 2*a.nodeTimeout)
+	conn, err := n.Connect(ctx, 2*timeout) // doubled so that the timeout below fires first
 	if err != nil {
 		return failedAnswer(answer, err)
 	}
 	defer conn.Close()
 	answer.Peer, answer.Connected = new(conn.Peer()), a.cfg.Clock.Now()
-	patience += (auditRoundTrips * min(answer.Peer.RoundTrip, a.nodeTimeout)).Truncate(100 * time.Millisecond)
-	inTime, cancel := context.WithTimeout(ctx, patience)
+	timeout += (auditRoundTrips * min(answer.Peer.RoundTrip, a.nodeTimeout)).Truncate(100 * time.Millisecond)
+	inTime, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// Only closing the socket interrupts a call on conn.
 	defer context.AfterFunc(inTime, func() { conn.Close() })()
@@ -158,7 +158,7 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	}
 	var slow net.Error
 	if inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout() {
-		err = fmt.Errorf("no reply within %v: %w", patience, err)
+		err = fmt.Errorf("no reply within %v: %w", timeout, err)
 	}
 	return failedAnswer(answer, err)
 }

@@ -107,8 +107,8 @@ func (l *Locker) swapToken(ctx context.Context, key string, previous Token, know
 	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
 	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: timeout})
 	outcome, _ := swap.Wait(ctx)
-	number := l.inheritedFence(ctx, swap, outcome, known)
-	res := l.inheritedLease(ctx, key, swap, number, outcome)
+	fencing := l.inheritedFence(ctx, swap, outcome, known)
+	res := l.inheritedLease(ctx, key, swap, fencing, outcome)
 	if res.err != nil {
 		swap.Claim().Undo()
 	}
@@ -130,11 +130,11 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 // fencing token, or zero if unknown.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) result {
 	claim := l.nodes.Adopt(l.acquireOp(key, token, l.clock.Now()))
-	r, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
-	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
-		r, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
+	r, fencing, outcome := l.extendInherited(ctx, claim, known, round.Decided)
+	if outcome == quorum.Won && l.fenced && fencing == 0 { // no quorum on the fencing token yet, so wait for all nodes
+		r, fencing, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
 	}
-	res := l.inheritedLease(ctx, key, r, number, outcome)
+	res := l.inheritedLease(ctx, key, r, fencing, outcome)
 	switch {
 	case res.lease != nil:
 		res.lease.resumed = true
@@ -155,8 +155,8 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 }
 
 // extendInherited extends another process's lease in a round that waits for goal.
-// number is the result of inheritedFence.
-func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, number fence.Token, outcome quorum.Outcome) {
+// fencing is the result of inheritedFence.
+func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, fencing fence.Token, outcome quorum.Outcome) {
 	r = l.nodes.Start(round.Spec{Op: claim.Op(OpExtend, l.ttl), Claim: claim, Start: l.clock.Now(), Timeout: l.nodeTimeout, Goal: goal})
 	outcome, _ = r.Wait(ctx)
 	return r, l.inheritedFence(ctx, r, outcome, known), outcome
@@ -168,7 +168,7 @@ type inheritFunc func(ctx context.Context, key string, token Token, known fence.
 
 // inherit implements the steps that TakeOver and Resume share.
 func (l *Locker) inherit(ctx context.Context, op, key, token string, get inheritFunc) (*Lease, error) {
-	token, number, err := l.parseInherited(strings.TrimSpace(token))
+	token, fencing, err := l.parseInherited(strings.TrimSpace(token))
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 	wait, stop := l.limitWait(ctx)
 	defer stop()
 	begun := l.clock.Now()
-	return l.finishAcquire(ctx, op, key, begun, l.tryInherit(wait, key, Token(token), number, begun, get))
+	return l.finishAcquire(ctx, op, key, begun, l.tryInherit(wait, key, Token(token), fencing, begun, get))
 }
 
 // tryInherit waits for any other attempt on key that bypasses the Locker's
@@ -215,19 +215,19 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 
 // inheritedLease returns the lease won by r, a round of TakeOver or Resume, or
 // the reason why there is none.
-func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, number fence.Token, outcome quorum.Outcome) result {
+func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, fencing fence.Token, outcome quorum.Outcome) result {
 	start, now := r.Started(), l.clock.Now()
 	cause := l.outcomeError(ctx, outcome)
 	switch {
 	case outcome == quorum.Refused:
 		cause = fmt.Errorf("%w: %w", ErrLost, errNotHeld)
 	case outcome != quorum.Won:
-	case l.fenced && number == 0:
+	case l.fenced && fencing == 0:
 		if cause = l.outcomeError(ctx, quorum.Short); cause == ErrNoQuorum {
 			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}
 	case l.hasValidity(start, now):
-		return result{lease: l.newLease(ctx, key, r.Claim(), number, start, now)}
+		return result{lease: l.newLease(ctx, key, r.Claim(), fencing, start, now)}
 	}
 	votes := l.exportVotes(r.Votes())
 	l.markQuarantined(votes, now)
@@ -249,10 +249,10 @@ func (l *Locker) inheritedFence(ctx context.Context, r *round.Round, outcome quo
 
 // parseInherited returns the lock token and the fencing token, or zero, in a
 // string passed to TakeOver or Resume.
-func (l *Locker) parseInherited(text string) (token string, number fence.Token, err error) {
+func (l *Locker) parseInherited(text string) (token string, fencing fence.Token, err error) {
 	if !foreign.IsRedsync(text) {
-		token, number = parseHandOver(text)
-		return token, number, checkToken(token)
+		token, fencing = parseHandOver(text)
+		return token, fencing, checkToken(token)
 	}
 	if l.fenced { // the key's counter, if any, holds an earlier lease's fencing token
 		return "", 0, invalidf("token is a redsync value, which has no fencing token: use Locker.WithoutFencing")
@@ -260,18 +260,18 @@ func (l *Locker) parseInherited(text string) (token string, number fence.Token, 
 	return text, 0, nil
 }
 
-// formatHandOver returns the string for HandOver: "number/token", or only the
+// formatHandOver returns the string for HandOver: "fencing/token", or only the
 // lock token if the fencing token is zero.
-func formatHandOver(t Token, number fence.Token) string {
-	if number == 0 {
+func formatHandOver(t Token, fencing fence.Token) string {
+	if fencing == 0 {
 		return string(t)
 	}
-	return strconv.FormatInt(int64(number), 10) + "/" + string(t)
+	return strconv.FormatInt(int64(fencing), 10) + "/" + string(t)
 }
 
-// parseHandOver is the inverse of formatHandOver. number is zero if text has no
+// parseHandOver is the inverse of formatHandOver. fencing is zero if text has no
 // fencing token.
-func parseHandOver(text string) (token string, number fence.Token) {
+func parseHandOver(text string) (token string, fencing fence.Token) {
 	digits, token, found := strings.Cut(text, "/")
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if !found || err != nil || !fence.Token(n).Valid() {

@@ -34,7 +34,7 @@ type Lease struct {
 	holdStart      clock.Instant   // start of MaxHold; zero while the call waits for other keys
 	start          clock.Instant
 	validity       time.Duration // validity, counted from start
-	promised       time.Duration // latest expiry ever reported, as monotonic time since acquiredAt
+	reportedExpiry time.Duration // latest expiry ever reported, as monotonic time since acquiredAt
 	ended          error         // nil while held; then wraps ErrLost, ErrReleased or ErrClosed
 	released       bool
 	keepAlive      bool // KeepAlive has been called
@@ -55,7 +55,7 @@ func (l *Locker) newLease(ctx context.Context, key string, claim *round.Claim, f
 	return &Lease{
 		locker: l, key: key, token: claim.Token(), fence: fencing, attempts: 1,
 		acquiredAt: now, holdStart: now, claim: claim, parent: callerContext(ctx),
-		start: start, validity: span, promised: start.Lower(now) + span,
+		start: start, validity: span, reportedExpiry: start.Lower(now) + span,
 	}
 }
 

@@ -77,7 +77,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		return nil, err
 	}
 	// Only Close cancels this context.
-	ctx, cut := context.WithCancelCause(context.Background())
+	ctx, cancel := context.WithCancelCause(context.Background())
 	c := &core{
 		cfg:           cfg,
 		clock:         cfg.Clock,
@@ -86,7 +86,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		watchdog:      newWatchdog(cfg.Clock),
 		voters:        protocol.NewElectorate(nodeNames(nodes), cfg.votingRules(), cfg.Clock.Now()),
 		sharded:       slices.ContainsFunc(nodes, redisnode.IsShard),
-		cancel:        cut,
+		cancel:        cancel,
 		ready:         make(chan struct{}),
 		lifetime:      newLifetime(),
 		firstConnects: quorum.NewBallot(len(nodes)),

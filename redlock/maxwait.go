@@ -110,12 +110,12 @@ func (l *Locker) explainInterruption(e *AttemptError, now clock.Instant) {
 	limit, limited := errors.AsType[waitLimitError](e)
 	if !limited {
 		if len(e.Votes) == 0 && !hasAttemptResult(e) && (errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled)) {
-			e.Votes = l.obstacles(now)
+			e.Votes = l.blockingVotes(now)
 		}
 		return
 	}
 	// The latest finished attempt can be old, if short limits have interrupted all later ones.
-	standing, outage := l.standing(now)
+	standing, outage := l.nodeStatus(now)
 	switch {
 	case e.Local && l.queue.IsHeld(e.Key, now):
 	case outage:

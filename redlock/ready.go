@@ -24,7 +24,7 @@ func (l *Locker) Ready(ctx context.Context) error {
 	begun := l.clock.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, readyInterval) {
 		now := l.clock.Now()
-		votes, outage := l.standing(now)
+		votes, outage := l.nodeStatus(now)
 		err := &AttemptError{Op: "ready", Elapsed: now.Lower(begun)}
 		switch {
 		case l.isClosing():
@@ -46,21 +46,25 @@ func (l *Locker) Ready(ctx context.Context) error {
 	}
 }
 
-// minHang is the shortest silence that standing takes for a hang rather than a busy moment.
+// minHang is the shortest silence that nodeStatus takes for a hang rather than a busy moment.
 const minHang = 500 * time.Millisecond
 
-// standing returns a vote for each node that says why it cannot vote now, if it cannot, and
-// reports whether too few can. A node that has owed a reply for long cannot.
-func (l *Locker) standing(now clock.Instant) (votes []Vote, outage bool) {
-	return l.standingAfter(max(l.waitTimeout, minHang), now)
+// nodeStatus returns a vote for each node, whose Err is why the node cannot vote at now, or
+// round.ErrNotAwaited if it can. A node whose reply is long overdue cannot. outage reports
+// that fewer than a majority can vote.
+func (l *Locker) nodeStatus(now clock.Instant) (votes []Vote, outage bool) {
+	return l.nodeStatusWithin(max(l.waitTimeout, minHang), now)
 }
 
-// standingAfter is like standing, but a node cannot vote once it has owed a reply for hang.
-func (l *Locker) standingAfter(hang time.Duration, now clock.Instant) (votes []Vote, outage bool) {
-	votes, voters := make([]Vote, l.nodes.Len()), 0
+// nodeStatusWithin is like nodeStatus, but a node cannot vote once a reply has been
+// outstanding for maxSilence.
+func (l *Locker) nodeStatusWithin(maxSilence time.Duration, now clock.Instant) (votes []Vote, outage bool) {
+	votes = make([]Vote, l.nodes.Len())
+	voters := 0
 	for i := range votes {
 		v := Vote{Node: l.nodes.Node(i).String(), Vote: quorum.Unsent}
-		if v.Err = l.nodes.Disconnection(i, now); v.Err == nil {
+		v.Err = l.nodes.Disconnection(i, now)
+		if v.Err == nil {
 			v.Err = l.nodes.CannotVote(i, now)
 		}
 		switch {
@@ -68,7 +72,7 @@ func (l *Locker) standingAfter(hang time.Duration, now clock.Instant) (votes []V
 			if why, ok := v.Err.(*QuarantineError); ok {
 				v.Quarantined = why.For
 			}
-		case l.nodes.Silence(i, now) >= hang:
+		case l.nodes.Silence(i, now) >= maxSilence:
 			v.Vote, v.Err = quorum.Unknown, round.ErrSilent
 		default:
 			v.Err = round.ErrNotAwaited
@@ -79,10 +83,10 @@ func (l *Locker) standingAfter(hang time.Duration, now clock.Instant) (votes []V
 	return votes, voters < quorum.Majority(len(votes))
 }
 
-// obstacles returns the votes for a call that was interrupted before any attempt of its own,
-// or nil if no node was in its way.
-func (l *Locker) obstacles(now clock.Instant) []Vote {
-	votes, _ := l.standing(now)
+// blockingVotes returns the votes for a call that was interrupted before any attempt of its own,
+// or nil if every node can vote and no reply is outstanding.
+func (l *Locker) blockingVotes(now clock.Instant) []Vote {
+	votes, _ := l.nodeStatus(now)
 	for i := range votes {
 		if votes[i].Err == round.ErrNotAwaited && l.nodes.Silence(i, now) > 0 {
 			votes[i].Vote, votes[i].Err = quorum.Unknown, round.ErrSilent

@@ -28,12 +28,12 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 
 // A pendingRelease is a release that has ended its lease but not been sent.
 type pendingRelease struct {
-	lease  *Lease
-	start  clock.Instant
-	left   time.Duration // validity at start
-	lost   error         // why the lease was lost before start, or nil
-	first  bool          // the lease had not been released before
-	joined bool          // registered by beginLeaseCall, so Close waits for send
+	lease      *Lease
+	start      clock.Instant
+	left       time.Duration // validity at start
+	lost       error         // why the lease was lost before start, or nil
+	first      bool          // the lease had not been released before
+	registered bool          // beginLeaseCall succeeded, so Close waits for send
 }
 
 // beginRelease ends the lease with cause. The caller must call send on the result.
@@ -43,7 +43,7 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 	}
 	p := pendingRelease{lease: l, start: l.locker.clock.Now(), first: true}
 	p.left = l.checkExpiry(p.start)
-	p.joined = l.locker.beginLeaseCall() // register before the watchdog drops the lease, or Close could miss it
+	p.registered = l.locker.beginLeaseCall() // register before the watchdog drops the lease, or Close could miss it
 	if !l.end(cause, true) {
 		p.left, p.first = l.markReleased(p.start)
 		if why := l.endCause(); errors.Is(why, ErrLost) {
@@ -57,7 +57,7 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 // send deletes the key on the nodes, and returns the result of Release.
 func (p pendingRelease) send(ctx context.Context) (err error) {
 	l := p.lease
-	if p.joined {
+	if p.registered {
 		defer l.locker.endCall()
 	}
 	switch {
@@ -65,7 +65,7 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 		return errNoLease
 	case !p.first: // the first release may have been Close's, so tell this caller of any loss
 		return l.opError("release", p.start, nil, joinErrors(ErrReleased, p.lost))
-	case !p.joined:
+	case !p.registered:
 		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
 	}
 	if now := l.locker.clock.Now(); !l.mayBeResumedElsewhere(now) {
@@ -123,5 +123,5 @@ func (l *Lease) undo() {
 func (l *Lease) mayUndo(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.released && l.promised <= now.Lower(l.acquiredAt)
+	return !l.released && l.reportedExpiry <= now.Lower(l.acquiredAt)
 }

@@ -40,11 +40,11 @@ var errNotHeld = errors.New("a majority of nodes no longer holds the lock")
 // extend runs and traces one extension. It returns that extension, or nil if none was sent.
 func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) (*extension, error) {
 	start := l.locker.clock.Now()
-	patience := l.locker.nodeTimeout
+	timeout := l.locker.nodeTimeout
 	if renewal {
-		patience = max(patience, ttl/10)
+		timeout = max(timeout, ttl/10)
 	}
-	e, err := l.tryExtend(ctx, start, ttl, patience)
+	e, err := l.tryExtend(ctx, start, ttl, timeout)
 	if renewal {
 		l.mu.Lock()
 		l.renewErr = err
@@ -57,7 +57,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) (*e
 	return e, err
 }
 
-func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patience time.Duration) (*extension, error) {
+func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, timeout time.Duration) (*extension, error) {
 	if l.checkExpiry(start) == 0 {
 		return nil, l.opError("extend", start, nil, l.endCause())
 	}
@@ -65,7 +65,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		return nil, l.opError("extend", start, nil, contextError(ctx))
 	}
 	held := l.Context() // stop waiting if the lease ends
-	e := l.startExtension(start, ttl, patience, held.Done())
+	e := l.startExtension(start, ttl, timeout, held.Done())
 	outcome, votes := e.round.Wait(ctx)
 
 	now := l.locker.clock.Now()
@@ -83,7 +83,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		return e, l.opError("extend", start, votes, l.endCause())
 	}
 	// The next quorum may need the nodes that lack the key.
-	e.contested = make(chan struct{}, 1)
+	e.deniedSignal = make(chan struct{}, 1)
 	e.restoreMissingKeys()
 	cause := l.locker.outcomeError(ctx, outcome) // ErrTooSlow if the round was won
 	return e, l.locker.explainHang(l.opError("extend", start, votes, cause))
@@ -97,7 +97,7 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
 	if held && span-now.Upper(start) > l.validityLeft(now) {
 		l.start, l.validity = start, span
-		l.promised = max(l.promised, start.Lower(l.acquiredAt)+span)
+		l.reportedExpiry = max(l.reportedExpiry, start.Lower(l.acquiredAt)+span)
 	}
 	l.mu.Unlock()
 	if !held {

@@ -27,8 +27,8 @@ type extension struct {
 	number  int            // see protocol.Placement
 	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
 
-	denied    atomic.Uint32 // one bit for each node on which another token has prevented a restore
-	contested chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
+	denied       atomic.Uint32 // one bit for each node on which another token has prevented a restore
+	deniedSignal chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
 
 	// Lease.mu guards the fields below.
 	found    [maxNodes]protocol.Finding
@@ -140,7 +140,7 @@ func (e *extension) restoreKeys(again bool) {
 func (e *extension) recordDenial(i int) {
 	e.denied.Or(1 << i)
 	select {
-	case e.contested <- struct{}{}:
+	case e.deniedSignal <- struct{}{}:
 	default:
 	}
 }
@@ -153,12 +153,12 @@ const restoresPerPause = 100
 // they find no majority. If there are many, a node is free for only a small part of the time.
 func (e *extension) repeatRestores(ctx context.Context, pause time.Duration) {
 	c := e.lease.locker.clock
-	over := c.NewTimer(pause)
-	defer over.Stop()
+	timer := c.NewTimer(pause)
+	defer timer.Stop()
 	for {
 		select {
-		case <-e.contested:
-		case <-over.C():
+		case <-e.deniedSignal:
+		case <-timer.C():
 			return
 		case <-ctx.Done():
 			return
@@ -167,7 +167,7 @@ func (e *extension) repeatRestores(ctx context.Context, pause time.Duration) {
 			return
 		}
 		select {
-		case <-over.C():
+		case <-timer.C():
 			return
 		default:
 			e.restoreKeys(true)

@@ -244,13 +244,14 @@ func (f *slotFinder) takeFree(ctx context.Context, leases []*Lease) bool {
 	return false
 }
 
-// passTrips is the number of round trips for which a process keeps the gate after its first
-// slot. Keeping it until all its calls are served would make other processes wait for as
-// long as the work takes.
-const passTrips = 4
+// gateRoundTrips is the number of round trips for which a process keeps the gate after its
+// first slot. Keeping it until all its calls are served would make other processes wait for
+// as long as the work takes.
+const gateRoundTrips = 4
 
-// waitForAny waits for all slots at once, until it has one for each call or its pass is over.
-// It serves the calls as slots arrive, but stores the last call's lease and any surplus.
+// waitForAny waits for all slots at once, until it has one for each call or gateRoundTrips have
+// passed since the first. It serves the calls as slots arrive, but stores the last call's lease
+// and any surplus in leases.
 func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
 	l := &f.locker
 	ctx, cancel := context.WithCancel(ctx)
@@ -259,7 +260,7 @@ func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
 		defer cancel()
 		lease := untrace(l.waitForKey(ctx, slot, l.clock.Now()).lease)
 		if lease != nil && f.line.Serve(slotResult{lease: lease}, 1) {
-			return l.sleep(ctx, passTrips*l.nodes.RoundTrip())
+			return l.sleep(ctx, gateRoundTrips*l.nodes.RoundTrip())
 		}
 		leases[i] = lease
 		return nil

@@ -123,7 +123,7 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 		return // released meanwhile
 	}
 	l.mu.Lock()
-	left := l.promised - now.Lower(l.acquiredAt)
+	left := l.reportedExpiry - now.Lower(l.acquiredAt)
 	l.mu.Unlock()
 	l.watched = watched{index: l.watched.index, due: now.Lower(k.epoch) + max(0, left), lost: true}
 	k.reorder(l)
