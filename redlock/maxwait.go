@@ -104,29 +104,55 @@ type waitLimitError time.Duration
 
 func (e waitLimitError) Error() string { return fmt.Sprint("gave up after ", time.Duration(e)) }
 
-// explainInterruption completes the error of a call that its context or its wait limit
-// may have ended, so that it says what the call was waiting for.
+// explainInterruption modifies e, the error of a failed call, so that it says what the call
+// was waiting for when it was interrupted. now is the current time.
+//
+// If the limit of WithMaxWait ended the call, e ends up wrapping ErrHeld or ErrNoQuorum; see
+// explainWaitLimit. If the caller's context ended it, the causes stay as they are, but an
+// error with neither votes nor an attempt's result gets the blockingVotes. Any other error
+// is unchanged.
 func (l *Locker) explainInterruption(e *AttemptError, now clock.Instant) {
-	limit, limited := errors.AsType[waitLimitError](e)
-	if !limited {
-		if len(e.Votes) == 0 && !hasAttemptResult(e) && (errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled)) {
-			e.Votes = l.blockingVotes(now)
-		}
+	if limit, ok := errors.AsType[waitLimitError](e); ok {
+		l.explainWaitLimit(e, limit, now)
 		return
 	}
-	// The latest finished attempt can be old, if short limits have interrupted all later ones.
-	standing, outage := l.nodeStatus(now)
-	switch {
-	case e.Local && l.queue.IsHeld(e.Key, now):
-	case outage:
-		e.causes, e.Votes, e.Local = []error{limit, ErrNoQuorum}, standing, false
-	case errors.Is(e, ErrHeld), errors.Is(e, ErrNoQuorum) && l.contendingVoters(e.Votes) == 0:
-	case e.Op == "acquire" && l.contendingVoters(e.Votes) != 0:
+	if len(e.Votes) > 0 || hasAttemptResult(e) {
+		return
+	}
+	if errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled) {
+		e.Votes = l.blockingVotes(now)
+	}
+}
+
+// explainWaitLimit makes e, the error of a call that limit has ended, wrap ErrHeld or
+// ErrNoQuorum. On entry, e describes the latest attempt, if any. That attempt can be old,
+// if short limits have interrupted all later ones, so the state at now takes precedence.
+func (l *Locker) explainWaitLimit(e *AttemptError, limit waitLimitError, now clock.Instant) {
+	currentVotes, outage := l.nodeStatus(now)
+	stillHeldLocally := e.Local && l.queue.IsHeld(e.Key, now)
+	if stillHeldLocally {
+		return // ErrHeld is correct even during an outage
+	}
+	if outage {
+		e.causes = []error{limit, ErrNoQuorum}
+		e.Votes = currentVotes
+		e.Local = false
+		return
+	}
+	if errors.Is(e, ErrHeld) {
+		return
+	}
+	if errors.Is(e, ErrNoQuorum) && !l.showsContention(e.Votes) {
+		return
+	}
+	if e.Op == "acquire" && l.showsContention(e.Votes) {
 		// A majority has voted. While another node is down, contention looks like an outage.
 		e.causes = []error{limit, ErrHeld}
-	default:
-		if e.causes = []error{limit, ErrNoQuorum}; len(e.Votes) == 0 {
-			e.Votes = l.silentVotes()
-		}
+		return
+	}
+	// Nothing shows that the call was waiting for a holder, so it was waiting for the nodes.
+	e.causes = []error{limit, ErrNoQuorum}
+	if len(e.Votes) == 0 {
+		e.Votes = l.silentVotes()
 	}
 }

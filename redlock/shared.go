@@ -95,5 +95,5 @@ var errReadersFull = fmt.Errorf("%w%.0w", ErrTooManyReaders, ErrHeld)
 // hasTooManyReaders reports whether an attempt failed only because of MaxReaders.
 func (l *Locker) hasTooManyReaders(votes []Vote) bool {
 	other := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Denied && v.Err != ErrTooManyReaders })
-	return !other && l.contendingVoters(votes) != 0
+	return !other && l.showsContention(votes)
 }

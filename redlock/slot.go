@@ -102,7 +102,7 @@ func (s *semaphore) try(ctx context.Context) (res result) {
 // another slot may be free.
 func (l *Locker) isSlotTaken(res result) bool {
 	// While a node is down, a slot that is held on a minority gives ErrNoQuorum.
-	return res.err != nil && !res.interrupted && (errors.Is(res.err, ErrHeld) || l.contendingVoters(res.err.Votes) != 0)
+	return res.err != nil && !res.interrupted && (errors.Is(res.err, ErrHeld) || l.showsContention(res.err.Votes))
 }
 
 // A slotResult ends a call's wait for a slot. Exactly one field is set.

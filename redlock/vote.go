@@ -139,6 +139,10 @@ func (l *Locker) contendingVoters(votes []Vote) (voters fair.NodeSet) {
 	return voters
 }
 
+// showsContention reports whether the votes of a failed attempt include a denial, and a
+// majority of the nodes could have granted it but for other clients.
+func (l *Locker) showsContention(votes []Vote) bool { return l.contendingVoters(votes) != 0 }
+
 // pollReplies returns the votes of a failed attempt as package turn needs them.
 func pollReplies(votes []Vote) []turn.Reply {
 	replies := make([]turn.Reply, len(votes))
