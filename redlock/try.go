@@ -62,29 +62,34 @@ func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration,
 	})
 }
 
-// beginTry waits until no other goroutine is trying for key, for at most total.
+// beginTry waits, for at most total, until no other goroutine is trying for key. now is the
+// current time.
 //
-// If ok is true, the caller may query the nodes for up to limit and must then
-// call endTry. shared is the failure of another goroutine's try during the
-// wait, if there was one.
+// If ok is true, the caller may query the nodes for up to limit, which is what remains of
+// total, and must then call endTry. shared is the failure of another goroutine's try during
+// the wait, if there was one.
 //
-// If ok is false, the caller must fail with shared. The failure of a try that
-// began before this call may be out of date, so it becomes the result only if
-// there is no time for another try.
+// If ok is false, limit is zero and the caller must fail with shared: this Locker holds the
+// key, the wait timed out or was interrupted, or another goroutine's failure applies to this
+// call too. While time remains for another try, a failure does not apply if its try
+//   - began before this call, because the key may have been released since, or
+//   - timed out on a node, and was allowed less time than this call has left.
 func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, total time.Duration) (limit time.Duration, shared result, ok bool) {
 	limit = total
-	var begun clock.Instant
-	for earlier := true; ; earlier = false {
-		mine, other := l.queue.Begin(key, now, false)
-		switch {
-		case mine:
+	var waitStart clock.Instant
+	for waits := 0; ; waits++ {
+		started, other := l.queue.Begin(key, now, false)
+		if started {
 			return limit, shared, true
-		case other == nil:
+		}
+		if other == nil {
 			return 0, heldLocallyResult(), false
 		}
-		if earlier {
-			begun = l.clock.Now()
+		predatesCall := waits == 0 // other was already running when this call arrived
+		if predatesCall {
+			waitStart = l.clock.Now()
 		}
+
 		timer := l.clock.NewTimer(limit)
 		defer timer.Stop()
 		select {
@@ -100,14 +105,17 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 			return 0, interruptedResult(ErrClosed, shared.err), false
 		}
 		now = l.clock.Now()
-		limit = total - now.Lower(begun)
+		limit = total - now.Lower(waitStart)
+
 		failure, _ := other.Failure.(*AttemptError)
 		if failure == nil {
-			continue
+			continue // the key may be free, as after a split vote or an interruption; see endTry
 		}
-		hasty := other.Timeout < limit && anySilent(failure.Votes)
-		shared = result{err: failure.clone()}.orPrevious(shared.err) // other callers receive failure too
-		if !earlier && !hasty || limit <= 0 {
+		timedOutSooner := other.Timeout < limit && anySilent(failure.Votes)
+		failureApplies := !predatesCall && !timedOutSooner
+		latest := result{err: failure.clone()} // other callers receive failure too
+		shared = latest.orPrevious(shared.err)
+		if failureApplies || limit <= 0 {
 			return 0, shared, false
 		}
 	}
