@@ -95,43 +95,67 @@ func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
 	return protocol.Missing
 }
 
-// restoreKeys records the findings so far, and queues the restores that they
-// allow if the lease is still held. If again is set, it also repeats those that were denied.
-func (e *extension) restoreKeys(again bool) {
+// restoreKeys passes the findings so far to the lease's protocol.Placement, and sets
+// e.complete, so that each later reply causes another call. If the lease has not ended and has
+// more validity left than its notice period, restoreKeys also
+//   - queues a restore on each node where the Placement allows one, followed by the lease's
+//     fencing token, if any, and
+//   - repeats the extension, at most once, if the findings are inconclusive.
+//
+// If retryDenied is set, it clears e.denied, and retries the restores on those nodes where
+// the Placement allows it.
+//
+// restoreKeys waits for no reply, and is safe for concurrent use. Lease.mu must not be held.
+func (e *extension) restoreKeys(retryDenied bool) {
 	l := e.lease
-	votes, now := e.round.Tally(), l.locker.clock.Now()
-	var unstamped []int
+	votes := e.round.Tally()
+	now := l.locker.clock.Now()
+	var needFence []int // restored nodes that must be sent the fencing token
+
 	l.mu.Lock()
 	e.complete = true
 	found := e.found[:votes.Voters()]
 	l.placement.Record(e.number, found)
 	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
 	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
-	var denied uint32
-	if again {
-		denied = e.denied.Swap(0)
+	var retryNodes uint32                  // one bit for each node
+	if retryDenied {
+		retryNodes = e.denied.Swap(0)
 	}
 	for i := range found {
-		allowed, holder := l.placement.MayRestore(e.number, found, votes, i), e.holders[i]
-		if denied&(1<<i) != 0 {
-			allowed, holder = allowed || l.placement.MayRepeat(e.number, i), "" // that token may be gone by now
+		allowed := l.placement.MayRestore(e.number, found, votes, i)
+		holder := e.holders[i]
+		if retryNodes&(1<<i) != 0 {
+			allowed = allowed || l.placement.MayRepeat(e.number, i)
+			// Claim.Restore sends nothing if holder is another client's lock token,
+			// but that token may be gone by now.
+			holder = ""
+		}
+		if !held || !allowed {
+			continue
 		}
 		// Queue the restore under l.mu, so that the lease cannot end first.
-		if held && allowed && l.claim.Restore(i, holder, ttl, l.fence, now, e.recordDenial) {
-			if l.placement.Restore(i); l.fence != 0 {
-				unstamped = append(unstamped, i)
-			}
+		queued := l.claim.Restore(i, holder, ttl, l.fence, now, e.recordDenial)
+		if !queued {
+			continue
+		}
+		l.placement.Restore(i)
+		if l.fence != 0 {
+			needFence = append(needFence, i)
 		}
 	}
-	repeat := held && !e.repeated && l.placement.IsInconclusive(e.number, found)
-	e.repeated = e.repeated || repeat
+	repeatExtension := held && !e.repeated && l.placement.IsInconclusive(e.number, found)
+	if repeatExtension {
+		e.repeated = true
+	}
 	l.mu.Unlock()
-	for _, i := range unstamped {
+
+	for _, i := range needFence {
 		// OpAcquire raises the fence counter only to a limit based on the
 		// node's clock, so the counter may still be below the fencing token.
 		l.claim.Stamp(i, l.fence, now)
 	}
-	if repeat {
+	if repeatExtension {
 		e.repeat(now)
 	}
 }
