@@ -179,7 +179,8 @@ func (s *semaphore) latestFailure(tried *AttemptError) *AttemptError {
 	return tried
 }
 
-// A slotFinder acquires slots for a line of calls.
+// A slotFinder acquires slots for a line of calls. Before it waits for slots, it acquires
+// the semaphore's gate: an additional lock that lets one process at a time wait for them.
 type slotFinder struct {
 	*semaphore
 	line *turn.Line[slotResult]
@@ -193,29 +194,57 @@ func (f *slotFinder) run(ctx context.Context) {
 	}
 }
 
-// serveBatch serves some of the calls, and reports whether slots are scarce.
-func (f *slotFinder) serveBatch(ctx context.Context, scarce bool) bool {
+// serveBatch acquires slots and gives them to the first calls in the line. It reports whether
+// slots are scarce; wasScarce is that result for the previous batch.
+//
+// If slots were not scarce and the nodes reply in time, it tries for free slots without the
+// gate and without waiting. Slots are then scarce if it gets none. Otherwise it waits for the
+// gate and then for slots, and they are scarce unless it gets more than the calls need. Those
+// waits end early if ctx is done or the Locker is closed.
+//
+// In every case, it releases the gate and the surplus slots. It recovers from a panic, as in
+// Config.Backoff, passes it to the first call that is left without a slot, and returns false.
+func (f *slotFinder) serveBatch(ctx context.Context, wasScarce bool) (scarce bool) {
+	l := &f.locker
 	var gate *Lease
-	leases := make([]*Lease, f.n)
+	leases := make([]*Lease, f.n) // slots acquired but not yet given to a call; the rest is nil
 	defer func() {
-		p := recover()
+		panicked := recover()
 		f.distribute(ctx, leases, gate)
-		if p != nil {
-			f.line.Serve(slotResult{panicked: p}, 0)
+		if panicked != nil {
+			f.line.Serve(slotResult{panicked: panicked}, 0)
 		}
 	}()
-	if !scarce && !f.locker.areNodesTooSlow(ctx) {
-		return !f.takeFree(ctx, leases)
+
+	skipGate := !wasScarce && !l.areNodesTooSlow(ctx)
+	if skipGate {
+		gotAny := f.takeFree(ctx, leases)
+		return !gotAny
 	}
-	// The gate only orders the processes, so losing it is harmless.
-	if gate = f.locker.gateLocker().waitForKey(ctx, f.gate(), f.locker.clock.Now()).lease; gate == nil {
+
+	gate = l.gateLocker().waitForKey(ctx, f.gate(), l.clock.Now()).lease
+	if gate == nil { // the wait was interrupted
 		return true
 	}
+	// The gate only orders the processes, so losing it is harmless.
 	untrace(gate)
-	gate.setHoldStart(clock.Instant{})
+	gate.setHoldStart(clock.Instant{}) // exempt from Config.MaxHold
 	gate.KeepAlive()
+
 	f.waitForAny(ctx, leases)
-	return len(slices.DeleteFunc(slices.Clone(leases), (*Lease).isZero)) <= f.line.Len()
+	hasSurplus := countLeases(leases) > f.line.Len()
+	return !hasSurplus
+}
+
+// countLeases returns the number of leases that are neither nil nor zero.
+func countLeases(leases []*Lease) int {
+	n := 0
+	for _, lease := range leases {
+		if !lease.isZero() {
+			n++
+		}
+	}
+	return n
 }
 
 // takeFree tries slots without the gate, stores their leases, and reports whether there are
