@@ -25,7 +25,8 @@ const (
 // cheap enough to create for each call.
 func (l *Locker) WithMaxWait(d time.Duration) *Locker {
 	derived := *l
-	if derived.maxWait = d; d <= 0 {
+	derived.maxWait = d
+	if d <= 0 {
 		derived.maxWait = noWait
 	}
 	return &derived

@@ -147,7 +147,8 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l := s.locker
 	l.awaitSignal(ctx, l.ready) // connect before the timeout starts; tryBatch reports an interruption
-	r, budget := retrier{locker: l}, retryBudget{l.clock.Now(), l.nodeTimeout}
+	r := retrier{locker: l}
+	budget := retryBudget{l.clock.Now(), l.nodeTimeout}
 	tryKey := func(ctx context.Context, key string, now clock.Instant) result {
 		return l.tryNow(ctx, key, now, tryOptions{limit: budget.left(now), previous: r.previous})
 	}
@@ -163,7 +164,8 @@ func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 		// holder may be a competitor that failed to get the first key and is
 		// about to release the rest. One node's longer timeout would only keep
 		// the earlier keys from others.
-		retry := failed.split || len(s.held) > 0 && errors.Is(failed.err, ErrHeld) && !errors.Is(failed.err, errReentrant)
+		laterKeyHeld := len(s.held) > 0 && errors.Is(failed.err, ErrHeld) && !errors.Is(failed.err, errReentrant)
+		retry := failed.split || laterKeyHeld
 		return r.backOff(ctx, retryBudget{budget.begun, l.waitTimeout}, failed, retry, failed.err.Elapsed)
 	}).err
 }
@@ -180,24 +182,25 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 		mustWait := l.areNodesTooSlow(ctx)
 		if !mustWait {
 			res = s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
-			if mustWait = res.err != nil && !res.interrupted; mustWait && hasAttemptResult(res.err) {
+			mustWait = res.err != nil && !res.interrupted
+			if mustWait && hasAttemptResult(res.err) {
 				latest = res.err
 			}
 		}
 		if mustWait {
 			res = s.tryBatch(ctx, len(s.held)+1, l.waitForKey)
 		}
-		if res.err != nil {
+		if err := res.err; err != nil {
 			for _, lease := range s.held {
 				l.queue.Waste(lease.key, (*holder)(lease))
 			}
-		}
-		switch err := res.err; {
-		case err != nil && !hasAttemptResult(err) && latest != nil && latest.Key == err.Key:
-			return interruptedResult(err.causes[0], latest).err
-		case err != nil:
+			latestExplains := !hasAttemptResult(err) && latest != nil && latest.Key == err.Key
+			if latestExplains {
+				return interruptedResult(err.causes[0], latest).err
+			}
 			return err
-		case len(s.held) == len(s.keys):
+		}
+		if len(s.held) == len(s.keys) {
 			s.releaseFrom(ctx, s.firstEnded()) // a lease may have been lost during a wait
 		}
 	}

@@ -58,9 +58,11 @@ func (r *recordReading) requireQuorum(ctx context.Context, op string, request fu
 	l := r.locker
 	begun := l.clock.Now()
 	var cast []round.Vote
-	if l.awaitSignal(ctx, l.ready) == nil && l.beginCall() {
+	err := l.awaitSignal(ctx, l.ready) // outcomeError reports an interruption
+	if err == nil && l.beginCall() {
 		defer l.endCall()
-		if cast = request(ctx); recordstore.HasQuorum(cast) && waitLimitReached(ctx) != nil {
+		cast = request(ctx)
+		if recordstore.HasQuorum(cast) && waitLimitReached(ctx) != nil {
 			ctx = callerContext(ctx)
 			cast = request(ctx)
 		}
@@ -68,7 +70,8 @@ func (r *recordReading) requireQuorum(ctx context.Context, op string, request fu
 			return nil
 		}
 	}
-	votes, now := l.exportVotes(cast), l.clock.Now()
+	votes := l.exportVotes(cast)
+	now := l.clock.Now()
 	l.markQuarantined(votes, now)
 	return l.reportFailure(ctx, &AttemptError{
 		Op: op, Key: r.key, Attempts: min(1, len(votes)), Votes: votes,

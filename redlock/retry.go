@@ -58,6 +58,12 @@ func (res result) orPrevious(previous *AttemptError) result {
 	return res
 }
 
+// wasCutOff reports whether res is ErrNoQuorum, and a vote was lost with a connection that
+// has since been replaced.
+func (res result) wasCutOff() bool {
+	return res.err != nil && errors.Is(res.err, ErrNoQuorum) && anyCutOff(res.err.Votes)
+}
+
 // A retrier runs the attempts of one call.
 type retrier struct {
 	locker   *Locker
@@ -84,7 +90,8 @@ func (r *retrier) run(try func() result, pause func(failed result) error) result
 		if res.interrupted {
 			return res.orPrevious(r.previous)
 		}
-		switch err := pause(res); {
+		err := pause(res)
+		switch {
 		case err == errStopRetrying:
 			return result{err: r.previous} // not split: retrying did not help, so others may share it
 		case err != nil:
@@ -110,12 +117,14 @@ const maxCutOffs = 2
 // new lock token each time, and undo it after a failure.
 func (l *Locker) repeatIfCutOff(start clock.Instant, budget retryBudget, attempt func(start clock.Instant) result) result {
 	res := attempt(start)
-	for n := 1; n <= maxCutOffs && res.err != nil && errors.Is(res.err, ErrNoQuorum) && anyCutOff(res.err.Votes); n++ {
-		if start = l.clock.Now(); budget.left(start) <= 0 {
+	for n := 1; n <= maxCutOffs && res.wasCutOff(); n++ {
+		start = l.clock.Now()
+		if budget.left(start) <= 0 {
 			break
 		}
 		previous := res.err
-		if res = attempt(start); res.lease != nil {
+		res = attempt(start)
+		if res.lease != nil {
 			res.lease.attempts += n
 			break
 		}
@@ -131,7 +140,8 @@ func (l *Locker) repeatIfCutOff(start clock.Instant, budget retryBudget, attempt
 // unless retry is set and budget allows another attempt. took is the duration of the
 // attempt that failed.
 func (r *retrier) backOff(ctx context.Context, budget retryBudget, failed result, retry bool, took time.Duration) error {
-	l, err := r.locker, failed.err
+	l := r.locker
+	err := failed.err
 	if !retry {
 		r.previous = failed.orPrevious(r.previous).err
 		return errStopRetrying
@@ -148,7 +158,8 @@ func (r *retrier) backOff(ctx context.Context, budget retryBudget, failed result
 		Votes: votes, Previous: previous, Split: failed.split,
 		N: r.failures, Took: took, Left: budget.left(now), Limit: budget.limit, Now: now.Wall(),
 	}.Delay()
-	if r.previous = failed.orPrevious(r.previous).err; !ok {
+	r.previous = failed.orPrevious(r.previous).err
+	if !ok {
 		return errStopRetrying
 	}
 	if err := l.sleep(ctx, delay); err != nil {

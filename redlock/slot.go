@@ -133,29 +133,30 @@ func (s *semaphore) wait(ctx context.Context) result {
 		return slotResult{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}
 	}
 	for {
-		g, served := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp)
-		if served != nil {
-			awaitFinder(ctx, served)
+		res, finderDone := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp)
+		if finderDone != nil {
+			awaitFinder(ctx, finderDone)
 		}
-		switch {
-		case g.panicked != nil:
-			panic(g.panicked)
-		case g.err != nil:
-			return result{err: g.err}
-		case g.lease.adopt(callerContext(ctx)):
-			return result{lease: g.lease}
-		default:
-			g.lease.Release(ctx) // it ended while the gate was being released
+		if res.panicked != nil {
+			panic(res.panicked)
 		}
+		if res.err != nil {
+			return result{err: res.err}
+		}
+		adopted := res.lease.adopt(callerContext(ctx))
+		if adopted {
+			return result{lease: res.lease}
+		}
+		res.lease.Release(ctx) // it ended while the gate was being released
 	}
 }
 
 // awaitFinder lets the last call of a line wait until its slotFinder has released the gate.
-func awaitFinder(ctx context.Context, served <-chan struct{}) {
+func awaitFinder(ctx context.Context, finderDone <-chan struct{}) {
 	cleanup, stop := limitCleanup(ctx)
 	defer stop()
 	select {
-	case <-served:
+	case <-finderDone:
 	case <-cleanup.Done():
 	}
 }
@@ -163,17 +164,20 @@ func awaitFinder(ctx context.Context, served <-chan struct{}) {
 // latestFailure returns why the process has no slot for its waiting calls, or nil if no
 // attempt has finished. tried is the latest failure of takeFree, or nil.
 func (s *semaphore) latestFailure(tried *AttemptError) *AttemptError {
-	queue, local := s.locker.queue, 0
+	localSlots := 0
 	for _, key := range append(s.slots(), s.gate()) {
-		switch failure := latestFailure(queue.Latest(key)); {
-		case failure == nil:
-		case !failure.Local:
+		failure := latestFailure(s.locker.queue.Latest(key))
+		if failure == nil {
+			continue
+		}
+		if !failure.Local {
 			return failure
-		case key != s.gate():
-			local++
+		}
+		if key != s.gate() {
+			localSlots++
 		}
 	}
-	if tried == nil && local == s.n {
+	if tried == nil && localSlots == s.n {
 		return &heldLocally
 	}
 	return tried

@@ -32,7 +32,8 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 	t := l.queue.Enter(ctx, call, now)
 	for t.Follows {
 		var res result
-		if res, t = l.followReader(ctx, call, t); res.lease != nil {
+		res, t = l.followReader(ctx, call, t)
+		if res.lease != nil {
 			return l.registerLease(res)
 		}
 	}
@@ -70,14 +71,19 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	}
 	try := func() result {
 		res := l.attemptInTime(ctx, key, l.planAttempt(pacer))
-		won, wasted = res.lease, res.interrupted && r.failures == 0
+		won = res.lease
+		wasted = res.interrupted && r.failures == 0
 		return res
 	}
-	var blocked int
+	slowAttempts := 0
 	return r.run(try, func(failed result) error {
 		r.previous = failed.err
-		if errors.Is(failed.err, ErrTooManyReaders) && !l.recordReadersFull(key, t.Latest != nil || r.failures > 0) {
-			return errStopRetrying
+		if errors.Is(failed.err, ErrTooManyReaders) {
+			waited := t.Latest != nil || r.failures > 0
+			retry := l.recordReadersFull(key, waited)
+			if !retry {
+				return errStopRetrying
+			}
 		}
 		l.queue.Fail(key, failed.err)
 		if pacer == nil {
@@ -86,8 +92,9 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		if failed.blocked > 0 {
 			// The attempt kept the key from everybody, and the next may do so too.
 			pacer.stop()
-			if blocked++; blocked > 1 {
-				return l.sleep(ctx, failed.blocked<<min(blocked-1, maxBlockedShift))
+			slowAttempts++
+			if slowAttempts > 1 {
+				return l.sleep(ctx, failed.blocked<<min(slowAttempts-1, maxBlockedShift))
 			}
 		}
 		return pacer.pause(ctx, failed)
@@ -225,7 +232,8 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
 	nodes := p.locker.nodes
 	canVote := func(i int) bool { return nodes.CannotVote(i, p.locker.clock.Now()) == nil }
-	if plan.first, plan.needsFirst = p.contenders.Blocker(nodes.Len(), canVote, nodes.IsPrompt); !plan.needsFirst {
+	plan.first, plan.needsFirst = p.contenders.Blocker(nodes.Len(), canVote, nodes.IsPrompt)
+	if !plan.needsFirst {
 		plan.first = p.contenders.First(nodes.Len(), nodes.CanGoFirst)
 	}
 	return plan
