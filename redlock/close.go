@@ -72,7 +72,9 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 	// Ignore the error: Close learns of failed releases from Nodes.Leftovers.
 	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.detachedContext()) })
 	for _, lease := range running {
-		if lease.awaitReleaseForClose(ctx); lease.abandonForClose() {
+		lease.awaitReleaseForClose(ctx)
+		leftToExpire := lease.abandonForClose()
+		if leftToExpire {
 			abandoned = append(abandoned, lease)
 		}
 	}

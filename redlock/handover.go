@@ -151,7 +151,8 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 		return false
 	}
 	why := l.endCause()
-	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
+	lostByExpiry := errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
+	return l.isExpired(now) || lostByExpiry
 }
 
 // extendInherited extends another process's lease in a round that waits for goal.
@@ -218,15 +219,17 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, fencing fence.Token, outcome quorum.Outcome) result {
 	start, now := r.Started(), l.clock.Now()
 	cause := l.outcomeError(ctx, outcome)
+	won := outcome == quorum.Won
+	lacksFence := l.fenced && fencing == 0
 	switch {
 	case outcome == quorum.Refused:
 		cause = fmt.Errorf("%w: %w", ErrLost, errNotHeld)
-	case outcome != quorum.Won:
-	case l.fenced && fencing == 0:
-		if cause = l.outcomeError(ctx, quorum.Short); cause == ErrNoQuorum {
+	case won && lacksFence:
+		cause = l.outcomeError(ctx, quorum.Short)
+		if cause == ErrNoQuorum {
 			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}
-	case l.hasValidity(start, now):
+	case won && l.hasValidity(start, now):
 		return result{lease: l.newLease(ctx, key, r.Claim(), fencing, start, now)}
 	}
 	votes := l.exportVotes(r.Votes())

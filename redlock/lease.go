@@ -208,16 +208,20 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first, l.released = !l.released, true
-	if first && l.ended == ErrClosed {
-		if left = max(0, l.validityLeft(now)); left == 0 {
+	if l.released {
+		return 0, false
+	}
+	l.released = true
+	if l.ended == ErrClosed {
+		left = max(0, l.validityLeft(now))
+		if left == 0 {
 			l.ended = errExpiredInClose
 		}
 	}
-	if first && l.drained != nil {
+	if l.drained != nil {
 		close(l.drained)
 	}
-	return left, first
+	return left, true
 }
 
 var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)

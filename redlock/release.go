@@ -68,10 +68,14 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	case !p.registered:
 		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
 	}
-	if now := l.locker.clock.Now(); !l.mayBeResumedElsewhere(now) {
+	now := l.locker.clock.Now()
+	if l.mayBeResumedElsewhere(now) {
+		l.endTurn(now, true)
+		if p.lost != nil {
+			err = l.opError("release", p.start, nil, p.lost)
+		}
+	} else {
 		err = l.deleteKey(ctx, now, p.lost)
-	} else if l.endTurn(now, true); p.lost != nil {
-		err = l.opError("release", p.start, nil, p.lost)
 	}
 	l.traceRelease(callerContext(ctx), p.start, p.left, err)
 	return err
@@ -95,18 +99,20 @@ func (l *Lease) deleteKey(ctx context.Context, start clock.Instant, lost error) 
 	}
 	l.claim.UndoPrevious()
 
-	var err error
-	switch {
-	case lost != nil:
-		err = l.opError("release", start, r.Votes(), lost)
-	case outcome == quorum.Refused && l.isExpired(l.locker.clock.Now()):
-		// The keys may have expired while the release was in flight.
-	case outcome == quorum.Refused:
-		err = l.opError("release", start, votes, fmt.Errorf("%w: %w", ErrLost, errNotHeld))
-	case outcome != quorum.Won:
-		err = l.opError("release", start, votes, ErrNoQuorum)
+	if lost != nil {
+		return l.opError("release", start, r.Votes(), lost)
 	}
-	return err
+	switch outcome {
+	case quorum.Won:
+		return nil
+	case quorum.Refused:
+		if l.isExpired(l.locker.clock.Now()) {
+			return nil // the keys may have expired while the release was in flight
+		}
+		return l.opError("release", start, votes, fmt.Errorf("%w: %w", ErrLost, errNotHeld))
+	default:
+		return l.opError("release", start, votes, ErrNoQuorum)
+	}
 }
 
 // undo deletes the keys of a lost lease, whose holder may never call Release.

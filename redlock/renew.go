@@ -57,6 +57,8 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) (*e
 	return e, err
 }
 
+// tryExtend extends the lease to ttl from start, the current time, and waits up to timeout for
+// the replies. It returns the extension, or nil if none was sent, and the error for Extend.
 func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, timeout time.Duration) (*extension, error) {
 	if l.checkExpiry(start) == 0 {
 		return nil, l.opError("extend", start, nil, l.endCause())
@@ -69,14 +71,18 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, timeout
 	outcome, votes := e.round.Wait(ctx)
 
 	now := l.locker.clock.Now()
-	switch {
-	case outcome == quorum.Refused:
+	if outcome == quorum.Refused {
 		l.markLost(now, errNotHeld, callNow)
-	case outcome != quorum.Won:
-	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
-		e.restoreMissingKeys()
-		return e, nil
-	default:
+	}
+	if outcome == quorum.Won {
+		inTime := protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0
+		if inTime {
+			stillHeld := l.extendValidity(start, ttl, now)
+			if stillHeld {
+				e.restoreMissingKeys()
+				return e, nil
+			}
+		}
 		votes = e.round.Votes()
 	}
 	if l.checkExpiry(now) == 0 {
@@ -125,9 +131,12 @@ func (l *Lease) KeepAlive() {
 }
 
 // renewAfter returns when the next renewal is due, relative to l.start. It
-// returns zero if renewal is off or in progress. l.mu must be held.
+// returns zero if renewal is off or in progress. It sets l.maxHoldReached once
+// Config.MaxHold stops the renewals. l.mu must be held.
 func (l *Lease) renewAfter(now clock.Instant) time.Duration {
-	l.maxHoldReached = l.maxHoldReached || l.keepAlive && l.pastMaxHoldLocked(now)
+	if l.keepAlive && l.pastMaxHoldLocked(now) {
+		l.maxHoldReached = true
+	}
 	if !l.keepAlive || l.renewing || l.maxHoldReached || l.locker.isClosing() {
 		return 0
 	}
@@ -185,7 +194,9 @@ func (l *Lease) renew() {
 		if err == nil || e == nil {
 			return
 		}
-		if e.repeatRestores(ctx, min(l.locker.waitTimeout, l.locker.ttl/20)); ctx.Err() != nil {
+		pause := min(l.locker.waitTimeout, l.locker.ttl/20)
+		e.repeatRestores(ctx, pause)
+		if ctx.Err() != nil {
 			return
 		}
 		if l.locker.renewals.hasBacklog() {

@@ -278,7 +278,8 @@ func (w *watchlist) count(l *Lease, delta int) {
 		w.short[tick/time.Millisecond] += delta
 	}
 	if w.tokens != nil {
-		if w.tokens[l.token] += delta; w.tokens[l.token] == 0 {
+		w.tokens[l.token] += delta
+		if w.tokens[l.token] == 0 {
 			delete(w.tokens, l.token)
 		}
 	}
