@@ -144,7 +144,8 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 		return failedAnswer(answer, err)
 	}
 	defer conn.Close()
-	answer.Peer, answer.Connected = new(conn.Peer()), a.cfg.Clock.Now()
+	answer.Peer = new(conn.Peer())
+	answer.Connected = a.cfg.Clock.Now()
 	timeout += (auditRoundTrips * min(answer.Peer.RoundTrip, a.nodeTimeout)).Truncate(100 * time.Millisecond)
 	inTime, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -153,19 +154,26 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	if a.cfg.Strict || a.cfg.BestEffort && canMark(n) {
 		answer.Marker, answer.MarkerErr = swapMarker(inTime, conn, a.cfg.markerKey(), "", node.Marker{})
 	}
-	if answer.Facts, err = conn.Facts(inTime, key, a.cfg.Clock); err == nil {
+	answer.Facts, err = conn.Facts(inTime, key, a.cfg.Clock)
+	if err == nil {
 		return answer
 	}
-	var slow net.Error
-	if inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout() {
+	if inTime.Err() != nil || isNetTimeout(err) {
 		err = fmt.Errorf("no reply within %v: %w", timeout, err)
 	}
 	return failedAnswer(answer, err)
 }
 
+// isNetTimeout reports whether err wraps a network timeout.
+func isNetTimeout(err error) bool {
+	netErr, ok := errors.AsType[net.Error](err)
+	return ok && netErr.Timeout()
+}
+
 // failedAnswer completes the answer of a node whose query has ended with err.
 func failedAnswer(a audit.Answer, err error) audit.Answer {
-	if a.Facts = redisnode.LoadingFacts(err); a.Facts == nil {
+	a.Facts = redisnode.LoadingFacts(err)
+	if a.Facts == nil {
 		a.Err = err
 	}
 	return a

@@ -312,13 +312,18 @@ func (e *AttemptError) describeVotes() string {
 	var granted int
 	reasons := describeQuarantines(e.Votes)
 	for _, v := range e.Votes {
-		switch {
-		case v.Vote == quorum.Granted:
+		if v.Vote == quorum.Granted {
 			granted++
-		case v.Err == round.ErrNotAwaited, v.Err == round.ErrNotAsked:
+			continue
+		}
+		notNeeded := v.Err == round.ErrNotAwaited || v.Err == round.ErrNotAsked
+		_, quarantined := errors.AsType[*QuarantineError](v.Err) // already in reasons
+		if notNeeded || quarantined {
+			continue
+		}
+		switch {
 		case v.Err == round.ErrSilent && noQuorum: // with other causes, the wait may have ended before the timeout
 			reasons = append(reasons, v.Node+": timeout")
-		case errors.As(v.Err, new(*QuarantineError)):
 		case v.Vote == quorum.Denied && e.Op != "acquire":
 			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), "key not found"))
 		default:

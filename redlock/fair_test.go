@@ -1119,13 +1119,13 @@ func TestFairHastyCallsDoNotHoldUpOthers(t *testing.T) {
 		for range 2 {
 			w.loop(d.locker(Config{Fair: true}, 2*time.Millisecond), lockOf, hold, &others)
 		}
-		hasty := func(ctx context.Context, l *Locker, work func()) error {
+		cancelEarly := func(ctx context.Context, l *Locker, work func()) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer time.AfterFunc(25*time.Millisecond, cancel).Stop()
 			lockOf(ctx, l, work)
 			return nil
 		}
-		w.stream(d.locker(Config{Fair: true}, 20*time.Millisecond), hasty, 5*time.Millisecond, hold, new(atomic.Int64))
+		w.stream(d.locker(Config{Fair: true}, 20*time.Millisecond), cancelEarly, 5*time.Millisecond, hold, new(atomic.Int64))
 		if turns := measure(time.Second, 100*hold, &others)[0]; turns < 60 {
 			t.Errorf("the others got %v turns in the time for 100, want at least 60", turns)
 		}

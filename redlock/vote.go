@@ -116,7 +116,10 @@ func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool)
 	}
 	for i := range votes {
 		if why, ok := reasons[i].(*QuarantineError); ok && votes[i].Vote == quorum.Denied {
-			votes[i].Vote, votes[i].Err, votes[i].Quarantined, changed = quorum.Unknown, why, why.For, true
+			votes[i].Vote = quorum.Unknown
+			votes[i].Err = why
+			votes[i].Quarantined = why.For
+			changed = true
 		}
 	}
 	return changed
@@ -178,10 +181,12 @@ func isUnanswered(votes []Vote) bool {
 func mostCommonHolder(votes []Vote) (holder string) {
 	count := make(map[string]int)
 	for _, v := range votes {
-		if v.Holder != "" && !v.Reserved {
-			if count[v.Holder]++; count[v.Holder] > count[holder] {
-				holder = v.Holder
-			}
+		if v.Holder == "" || v.Reserved {
+			continue
+		}
+		count[v.Holder]++
+		if count[v.Holder] > count[holder] {
+			holder = v.Holder
 		}
 	}
 	return holder
@@ -237,13 +242,15 @@ func describeHolder(name, digest string, left time.Duration) string {
 // reported, or "" if there is no such name.
 func commonHolderName(votes []Vote) (name string) {
 	for _, v := range votes {
-		switch {
-		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
-		case v.HolderName == "", name != "" && name != v.HolderName:
-			return ""
-		default:
-			name = v.HolderName
+		deniedByHolder := v.Vote == quorum.Denied && v.Holder != "" && !v.Readers && !v.Reserved
+		if !deniedByHolder {
+			continue
 		}
+		differs := name != "" && name != v.HolderName
+		if v.HolderName == "" || differs {
+			return ""
+		}
+		name = v.HolderName
 	}
 	return name
 }
@@ -263,10 +270,12 @@ func describeQuarantines(votes []Vote) (texts []string) {
 		}
 		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
 		if i < 0 {
-			i, groups = len(groups), append(groups, &group{longest: why})
+			i = len(groups)
+			groups = append(groups, &group{longest: why})
 		}
 		g := groups[i]
-		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
+		g.nodes = append(g.nodes, v.Node)
+		if why.For > g.longest.For {
 			g.longest = why
 		}
 	}
