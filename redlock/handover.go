@@ -200,7 +200,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 			}
 			return heldLocallyResult()
 		}
-		if err := l.awaitSignal(ctx, other.Over); err != nil {
+		if err := l.awaitSignal(ctx, other.Done); err != nil {
 			return failedResult(err)
 		}
 		now = l.clock.Now()

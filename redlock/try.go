@@ -93,7 +93,7 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		timer := l.clock.NewTimer(limit)
 		defer timer.Stop()
 		select {
-		case <-other.Over:
+		case <-other.Done:
 		case <-timer.C():
 			if shared.err == nil {
 				shared = l.tryTimeoutResult(other)

@@ -107,7 +107,11 @@ func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool)
 	voters := 0
 	for i := range votes {
 		reasons[i] = l.nodes.CannotVote(i, now)
-		if _, quarantined := reasons[i].(*QuarantineError); reasons[i] == nil || !quarantined && !l.cfg.Strict {
+		_, excluded := reasons[i].(*QuarantineError)
+		if l.cfg.Strict {
+			excluded = reasons[i] != nil
+		}
+		if !excluded {
 			voters++
 		}
 	}

@@ -29,7 +29,7 @@ import (
 //  5. Locker.repeatIfCutOff repeats an attempt, with a new lock token, if it had no quorum
 //     and 7 could not resend one of its operations. Bound: maxCutOffs (2) repeats, within
 //     the time of 4.
-//  6. Round.askAbsent, in package round, submits an operation again to the lanes that
+//  6. Round.retryAbsent, in package round, submits an operation again to the lanes that
 //     rejected it, if the other nodes yield no quorum. Bound: once, within the round's timeout.
 //  7. Lane.resend, in package lane, sends the operations that a failed connection left
 //     unanswered on the next one, if a second copy is safe. Bound: once for each operation.

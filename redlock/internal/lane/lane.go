@@ -36,9 +36,9 @@ var (
 	// ErrStalled means that a connected lane is rejecting calls because a reply
 	// is overdue.
 	ErrStalled = errors.New("stopped responding; requests are suspended until it replies")
-	// ErrTakenBack means that a release was unnecessary because its acquire was
+	// ErrWithdrawn means that a release was unnecessary because its acquire was
 	// still queued and has been withdrawn.
-	ErrTakenBack = errors.New("acquire was withdrawn before it was sent")
+	ErrWithdrawn = errors.New("acquire was withdrawn before it was sent")
 
 	errNeverHeld = errors.New("node never held the key")
 	errBacklog   = errors.New("node has fallen behind on the key")
@@ -233,7 +233,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	case release && g.state == neverSet && g.acquire.state != queued:
 		c.state, err = unsent, errNeverHeld
 	case release && l.isLate(c.Op.Key, now) && l.dequeue(g.acquire):
-		c.state, err = unsent, ErrTakenBack
+		c.state, err = unsent, ErrWithdrawn
 	case c.Op.Kind == node.OpRelease && c.Op.Waiter != nil && l.backlog[c.Op.Key] > maxBacklog:
 		c.state, err = unsent, errBacklog // the waiter's entry expires instead
 	case err == nil:

@@ -58,10 +58,10 @@ func isExcused(denial *node.Reply, q *node.QuarantineError) bool {
 // lease.
 func givesLease(kind node.OpKind) bool { return kind <= node.OpExtend || kind == node.OpSwap }
 
-// Over reports whether the ballot is decided, or the only nodes yet to vote are
-// those with nothing to release. aside is the number of such nodes.
-func Over(b *quorum.Ballot, aside int) bool {
-	return b.Outcome() != quorum.Open || b.Tally().Pending == aside
+// IsFinished reports whether the ballot is decided, or the only nodes yet to vote are
+// those with nothing to release. deferred is the number of such nodes.
+func IsFinished(b *quorum.Ballot, deferred int) bool {
+	return b.Outcome() != quorum.Open || b.Tally().Pending == deferred
 }
 
 // Fences summarizes the fence counters of the nodes whose grants count for an

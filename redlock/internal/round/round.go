@@ -186,7 +186,7 @@ func perNode[T any](n *Nodes, inline *[inlineNodes]T) []T {
 func (r *Round) send(i int) {
 	err := r.nodes.lanes[i].Submit(&r.calls[i], r.start)
 	switch {
-	case err == lane.ErrTakenBack:
+	case err == lane.ErrWithdrawn:
 		r.deferVote(i)
 	case err != nil:
 		r.skip(i, err)

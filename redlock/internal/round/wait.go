@@ -174,7 +174,7 @@ func (r *Round) reachedGoal() bool {
 			return true
 		}
 	}
-	return protocol.Over(&r.ballot, int(r.deferred))
+	return protocol.IsFinished(&r.ballot, int(r.deferred))
 }
 
 // setWaiter arranges for one send on wake when the round reaches its goal. A

@@ -9,7 +9,7 @@ import (
 // A Try is an attempt that bypasses the queue. Callers that arrived before it
 // began share its result.
 type Try struct {
-	Over    chan struct{} // closed when the attempt ends
+	Done    chan struct{} // closed when the attempt ends
 	Resumes bool          // the attempt is for an existing lease
 	Failure error         // error for the waiting callers; nil if the result does not apply to them
 	Timeout time.Duration // how long the attempt was allowed to take
@@ -30,7 +30,7 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 		e.outOfTurn, e.resumes = true, resumes
 		return true, nil
 	case e.try == nil:
-		e.try = &Try{Over: make(chan struct{}), Resumes: e.resumes}
+		e.try = &Try{Done: make(chan struct{}), Resumes: e.resumes}
 	}
 	return false, e.try
 }
@@ -46,7 +46,7 @@ func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) 
 	}
 	if e.try != nil {
 		e.try.Failure, e.try.Timeout = failure, timeout
-		close(e.try.Over)
+		close(e.try.Done)
 	}
 	e.outOfTurn, e.try = false, nil
 	q.advance(key, e)
