@@ -3,8 +3,6 @@ package keyname
 import (
 	"strings"
 	"testing"
-
-	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestNamesKeepStoredFormat(t *testing.T) {
@@ -80,7 +78,7 @@ func FuzzCompanionNames(f *testing.F) {
 		for _, kinds := range [][2]companion{{counters, queues}, {queues, counters}} {
 			kind, other := kinds[0], kinds[1]
 			name := kind.name(key)
-			if !strings.HasPrefix(name, key) || redisproc.KeySlot(name) != redisproc.KeySlot(key) {
+			if !strings.HasPrefix(name, key) || Slot(name) != Slot(key) {
 				t.Errorf("%q does not start with %q, or has another slot", name, key)
 			}
 			if kind.findOwner(name) != key || other.findOwner(name) != "" || RecordOwner(name) != "" {

@@ -7,8 +7,6 @@ import (
 	"testing"
 )
 
-const slotCount = 16384
-
 // A master is the sorted list of its slots.
 type master struct{ slots []int }
 
@@ -16,8 +14,8 @@ func splitEvenly(n int) (masters []*master) {
 	for range n {
 		masters = append(masters, new(master))
 	}
-	for slot := range slotCount {
-		m := masters[slot*n/slotCount]
+	for slot := range SlotCount {
+		m := masters[slot*n/SlotCount]
 		m.slots = append(m.slots, slot)
 	}
 	return masters
@@ -30,7 +28,7 @@ func rebalance(r *rand.Rand, old []*master, added int) []*master {
 	slices.SortStableFunc(old, func(a, b *master) int { return cmp.Compare(len(b.slots), len(a.slots)) })
 	var spare []int
 	for _, m := range old {
-		n := len(m.slots) - slotCount/(len(old)+added)
+		n := len(m.slots) - SlotCount/(len(old)+added)
 		spare, m.slots = append(spare, m.slots[:n]...), m.slots[n:]
 	}
 	for i := range added {
@@ -48,9 +46,9 @@ func findMasters(masters []*master) (of [len(Shards)]*master, distinct bool) {
 }
 
 func TestShardsHaveDifferentMastersInEvenSplits(t *testing.T) {
-	for n := 3; n <= slotCount; n++ {
+	for n := 3; n <= SlotCount; n++ {
 		for shift := -2; shift <= 2; shift++ { // tools round the boundaries differently
-			owner := func(i int) int { return (Shards[i].Slot + shift) * n / slotCount }
+			owner := func(i int) int { return (Shards[i].Slot + shift) * n / SlotCount }
 			if owner(0) == owner(1) || owner(1) == owner(2) {
 				t.Fatalf("two shards share one of %d masters", n)
 			}

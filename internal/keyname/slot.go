@@ -1,5 +1,21 @@
 package keyname
 
+import "strings"
+
+// SlotCount is the number of slots in a Redis Cluster.
+const SlotCount = 16384
+
+// Slot returns the cluster slot of key: the low 14 bits of the CRC-16/XMODEM of its hash
+// tag, or of the whole key if it has none.
+func Slot(key string) int {
+	hashed := key
+	if HasHashTag(key) {
+		_, rest, _ := strings.Cut(key, "{")
+		hashed, _, _ = strings.Cut(rest, "}")
+	}
+	return int(updateCRC(0, hashed)) % SlotCount
+}
+
 // A key with braces but no hash tag, such as a}b, is hashed as a whole, and in general
 // cannot serve as another name's tag. A name reaches that key's cluster slot by ending in
 // octal digits that are chosen for their effect on the checksum.

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strconv"
 	"time"
-)
 
-const slotCount = 16384
+	"github.com/quorumlock/quorumlock/internal/keyname"
+)
 
 // ClusterOptions configures [StartCluster]. The zero value selects three shards with
 // one replica each, no password and no TLS.
@@ -103,7 +103,7 @@ func (c *Cluster) assignSlots(ctx context.Context) error {
 	serving := c.shards - c.empty
 	for i, s := range c.members[:serving] {
 		args := []string{"CLUSTER", "ADDSLOTS"} // ADDSLOTSRANGE requires Redis 7
-		for slot := i * slotCount / serving; slot < (i+1)*slotCount/serving; slot++ {
+		for slot := i * keyname.SlotCount / serving; slot < (i+1)*keyname.SlotCount/serving; slot++ {
 			args = append(args, strconv.Itoa(slot))
 		}
 		if _, err := s.do(ctx, args...); err != nil {

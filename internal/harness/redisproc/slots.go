@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // A clusterNode is a line of CLUSTER NODES.
@@ -58,23 +60,6 @@ func (v clusterView) owner(slot int) *Server {
 	return nil
 }
 
-// KeySlot returns the hash slot of key: the CRC-16/XMODEM of its hash tag, or of
-// the whole key if it has none.
-func KeySlot(key string) int {
-	_, rest, _ := strings.Cut(key, "{")
-	if tag, _, found := strings.Cut(rest, "}"); found && tag != "" {
-		key = tag
-	}
-	var crc uint16
-	for _, b := range []byte(key) {
-		crc ^= uint16(b) << 8
-		for range 8 {
-			crc = crc<<1 ^ (crc>>15)*0x1021
-		}
-	}
-	return int(crc) % slotCount
-}
-
 // Master returns the member that owns the slot of key, even if it is down. It
 // waits until all members that reply agree.
 func (c *Cluster) Master(ctx context.Context, key string) (*Server, error) {
@@ -104,7 +89,7 @@ func (c *Cluster) waitOwner(ctx context.Context, key string, servers []*Server, 
 	err := poll(ctx, func() error {
 		claims := map[claim]bool{}
 		for _, v := range survey(ctx, servers, c.view) {
-			owner = v.owner(KeySlot(key))
+			owner = v.owner(keyname.Slot(key))
 			claims[claim{owner, v[owner].epoch}] = true
 		}
 		if len(claims) != 1 || owner == nil {
@@ -140,7 +125,7 @@ func (c *Cluster) MoveSlot(ctx context.Context, key string, to *Server) error {
 	if err != nil || from == to {
 		return err
 	}
-	if err := c.migrate(ctx, strconv.Itoa(KeySlot(key)), from, to); err != nil {
+	if err := c.migrate(ctx, strconv.Itoa(keyname.Slot(key)), from, to); err != nil {
 		return fmt.Errorf("move slot of %q: %w", key, err)
 	}
 	_, err = c.waitOwner(ctx, key, c.members, func(owner *Server) error {

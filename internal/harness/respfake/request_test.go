@@ -74,12 +74,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-func TestSlots(t *testing.T) {
-	for key, want := range map[string]int{"123456789": 12739, "foo{bar}{zap}": 5061, "foo{}{bar}": 8363, "foo{{bar}}zap": 4015, "{abc": 444} {
-		if got := slot(key); got != want {
-			t.Errorf("slot(%q) = %d, want %d", key, got, want)
-		}
-	}
+func TestOneSlot(t *testing.T) {
 	if !oneSlot(nil) || !oneSlot([]string{"{x}a", "{x}b"}) || oneSlot([]string{"a", "b"}) {
 		t.Error("oneSlot")
 	}

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // fromSlotMap returns a node for a cluster client with its own ClusterSlots. That usually
@@ -79,7 +80,7 @@ func (m *slotMap) latestMaster(key string) (*redis.Options, error) {
 	m.mu.Lock()
 	slots := m.latest
 	m.mu.Unlock()
-	slot := keySlot(key)
+	slot := keyname.Slot(key)
 	for _, s := range slots {
 		if s.Start <= slot && slot <= s.End && len(s.Nodes) > 0 {
 			return new(m.servers.get(s.Nodes[0].Addr)), nil
@@ -103,19 +104,5 @@ func (m *slotMap) earlierMaster(key string) *redis.Options {
 	return cached.Options()
 }
 
-// keySlot returns the cluster slot of key: the CRC-16/XMODEM of its hash tag, or of the
-// whole key if it has none.
-func keySlot(key string) int {
-	_, rest, _ := strings.Cut(key, "{")
-	if tag, _, found := strings.Cut(rest, "}"); found && tag != "" {
-		key = tag
-	}
-	var crc uint16
-	for _, b := range []byte(key) {
-		crc ^= uint16(b) << 8
-		for range 8 {
-			crc = crc<<1 ^ (crc>>15)*0x1021
-		}
-	}
-	return int(crc) % 16384
-}
+// keySlot returns the cluster slot of key.
+func keySlot(key string) int { return keyname.Slot(key) }

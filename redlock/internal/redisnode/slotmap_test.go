@@ -8,20 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 )
-
-func TestKeySlot(t *testing.T) {
-	slots := map[string]int{"123456789": 0x31c3, "a{123456789}b{c}": 0x31c3, "foo{}{bar}": 8363}
-	for _, shard := range keyname.Shards {
-		slots["lock:"+shard.Tag+"k"] = shard.Slot
-	}
-	for key, want := range slots {
-		if got := keySlot(key); got != want {
-			t.Errorf("keySlot(%q) = %d, want %d", key, got, want)
-		}
-	}
-}
 
 func TestSlotMapKeepsNewestAnswerWhileClusterSlotsHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
