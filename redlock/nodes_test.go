@@ -2,18 +2,11 @@ package redlock
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"net"
-	"os"
 	"path/filepath"
 	"reflect"
 	"runtime"
@@ -31,6 +24,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
@@ -825,8 +819,10 @@ func countLibraryGoroutines() (count int) {
 // CA. The server's client options trust that CA.
 func startTLSServer(t testing.TB) *realServer {
 	dir := t.TempDir()
-	authority, authorityKey := writeCertificate(t, dir, "ca", nil, nil)
-	writeCertificate(t, dir, "server", authority, authorityKey)
+	roots, err := testcert.WriteChain(dir, "127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
 	port, ok := redisproc.FreePort("127.0.0.1")
 	if !ok {
 		t.Fatal("no free port")
@@ -836,56 +832,10 @@ func startTLSServer(t testing.TB) *realServer {
 		"--tls-cert-file", filepath.Join(dir, "server.crt"), "--tls-key-file", filepath.Join(dir, "server.key"),
 		"--tls-ca-cert-file", filepath.Join(dir, "ca.crt"),
 	}})
-	known := x509.NewCertPool()
-	known.AddCert(authority)
 	s.options.Addr = net.JoinHostPort("127.0.0.1", port)
-	s.options.TLSConfig = &tls.Config{RootCAs: known, MinVersion: tls.VersionTLS12}
+	s.options.TLSConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	s.options.DialTimeout = hangTimeout
 	return s
-}
-
-// writeCertificate generates a key and a certificate for 127.0.0.1 and writes them
-// to dir. If signer is nil, it creates a self-signed CA certificate.
-func writeCertificate(t testing.TB, dir, name string, signer *x509.Certificate, signerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()),
-		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    time.Now().Add(-time.Hour),
-		NotAfter:     time.Now().Add(24 * time.Hour),
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	if signer == nil {
-		template.IsCA, template.BasicConstraintsValid = true, true
-		template.KeyUsage |= x509.KeyUsageCertSign
-		signer, signerKey = template, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, signer, &key.PublicKey, signerKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for file, block := range map[string]*pem.Block{
-		name + ".crt": {Type: "CERTIFICATE", Bytes: der},
-		name + ".key": {Type: "PRIVATE KEY", Bytes: keyDER},
-	} {
-		if err := os.WriteFile(filepath.Join(dir, file), pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return cert, key
 }
 
 func TestUntrustedCertificateIsRejected(t *testing.T) {

@@ -1,11 +1,7 @@
 package clitest
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"io"
 	"net"
 	"os"
@@ -18,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 )
 
 // A TLSNode is a node of real servers that accept only TLS, with a private CA.
@@ -129,18 +126,11 @@ func (n TLSNode) Front(t *testing.T, ip, addr, certFile, keyFile string) string 
 // SelfSigned writes a self-signed certificate for ip and its key to new files.
 func SelfSigned(t *testing.T, ip string) (certFile, keyFile string) {
 	t.Helper()
-	public, private, err := ed25519.GenerateKey(rand.Reader)
+	cert, err := testcert.SelfSigned(ip)
 	must(t, err)
-	template := &x509.Certificate{
-		IPAddresses: []net.IP{net.ParseIP(ip)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
-	}
-	template.Subject.CommonName = "clitest"
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	key, err := cert.KeyPEM()
 	must(t, err)
-	key, err := x509.MarshalPKCS8PrivateKey(private)
-	must(t, err)
-	return TempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})),
-		TempFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	return TempFile(t, cert.CertPEM()), TempFile(t, key)
 }
 
 // TempFile writes data to a new file and returns its name.

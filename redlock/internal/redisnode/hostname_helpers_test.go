@@ -3,10 +3,7 @@ package redisnode_test
 import (
 	"bufio"
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -20,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
@@ -136,17 +134,10 @@ func acceptAll(t *testing.T, l net.Listener, handle func(net.Conn)) {
 // useTLS gives h a certificate that is valid only for its name, and returns a client
 // configuration that trusts it.
 func (h *host) useTLS() *tls.Config {
-	public, private, err := ed25519.GenerateKey(nil)
+	cert, err := testcert.SelfSigned(h.name)
 	check(h.t, err)
-	template := &x509.Certificate{DNSNames: []string{h.name}, NotAfter: time.Now().Add(time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	check(h.t, err)
-	cert, err := x509.ParseCertificate(der)
-	check(h.t, err)
-	h.tls = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}}
-	roots := x509.NewCertPool()
-	roots.AddCert(cert)
-	return &tls.Config{RootCAs: roots}
+	h.tls = &tls.Config{Certificates: []tls.Certificate{cert.TLS()}}
+	return &tls.Config{RootCAs: cert.Pool()}
 }
 
 // startSentinel returns the address of a fake sentinel on ip that announces the given
