@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -679,7 +680,7 @@ func TestFactsReportClusterSize(t *testing.T) {
 		meet = append(meet, bus)
 	}
 	two.do(t, meet...)
-	eventually(t, "cluster nodes", 2, func() int { return factsOf(t, alone).ClusterNodes })
+	poll.Equal(t, "cluster nodes", 2, func() int { return factsOf(t, alone).ClusterNodes })
 }
 
 // factsOf returns the Facts of s, using a new connection.
@@ -907,11 +908,11 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hangTimeout, MaxRetries: -1})
 				t.Cleanup(func() { other.Close() })
 				go other.Eval(context.Background(), "while true do end", nil)
-				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+				poll.Equal(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
 			}, finding: "BUSY", remedy: "SCRIPT KILL",
 			fix: func(t *testing.T, s *realServer) {
 				s.do(t, "script", "kill") // replies before the script has stopped
-				eventually(t, "server is busy", false, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+				poll.Equal(t, "server is busy", false, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
 			},
 		},
 		"EVAL renamed": {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
@@ -78,7 +79,7 @@ var closeScenes = map[string]func(s *closeScene){
 	"waiter": func(s *closeScene) {
 		s.must(s.other.Acquire(s.Context(), "busy"))
 		s.calls.Go(func() { s.l.Acquire(s.Context(), "busy") })
-		eventually(s, "the waiter has made an attempt", true, func() bool { return access{s.l}.LatestFailure("busy") != nil })
+		poll.Equal(s, "the waiter has made an attempt", true, func() bool { return access{s.l}.LatestFailure("busy") != nil })
 		s.strike()
 	},
 	"reader": func(s *closeScene) {
@@ -194,7 +195,7 @@ func TestCloseDoesNotWaitForFailedServers(t *testing.T) {
 						struck := false
 						s.settle = func() {
 							for i := 0; i < n && !struck; i++ {
-								eventually(t, "the lanes are idle", true, func() bool { return isLaneIdle(s.l, i) && isLaneIdle(s.other, i) })
+								poll.Equal(t, "the lanes are idle", true, func() bool { return isLaneIdle(s.l, i) && isLaneIdle(s.other, i) })
 							}
 						}
 						s.strike = func() {

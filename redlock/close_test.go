@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
@@ -643,6 +644,6 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 		}
 		mustCloseLocker(t, l)
 		// A goroutine may still be exiting when Close returns.
-		eventually(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
+		poll.Equal(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -90,7 +91,7 @@ func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
 	if left == 0 || len(names) < children/4 {
 		t.Errorf("test setup: too few keys observed: %d, with %d distinct names", left, len(names))
 	}
-	eventually(t, "remaining locks", 0, look)
+	poll.Equal(t, "remaining locks", 0, look)
 	l := newServerLocker(t, nodes, realServerConfig())
 	for name := range names {
 		lease, err := l.TryAcquire(t.Context(), name)

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -129,7 +130,7 @@ func TestWaitersAreNotifiedOnEveryKindOfServer(t *testing.T) {
 			}
 			mustCloseLocker(t, p.holder)
 			mustCloseLocker(t, p.waiter)
-			eventually(t, "connections after Close", 0, func() int { return s.conns(t) })
+			poll.Equal(t, "connections after Close", 0, func() int { return s.conns(t) })
 			if left := slices.DeleteFunc(s.keys(t), func(key string) bool { return key == keyname.Flag }); len(left) > 0 {
 				t.Errorf("keys left: %q", left)
 			}
@@ -185,7 +186,7 @@ func TestServersServeWaitersInOrder(t *testing.T) {
 					}
 				})
 				for _, s := range servers {
-					eventually(t, name+" waits", true, func() bool { return s.hasWaiter(t, "k", name) })
+					poll.Equal(t, name+" waits", true, func() bool { return s.hasWaiter(t, "k", name) })
 					if test.flush {
 						s.do(t, "script", "flush")
 					}
@@ -211,7 +212,7 @@ func TestLocksWorkWithoutAccessToQueue(t *testing.T) {
 	held := mustLease(t)(reader.AcquireShared(t.Context(), "k"))
 	done := make(chan error)
 	go func() { done <- writer.Do(t.Context(), "k", func(context.Context, *Lease) error { return nil }) }()
-	eventually(t, "the writer has tried to join", true, func() bool { return strings.Contains(fmt.Sprint(s.do(t, "acl", "log")), keyname.Flag) })
+	poll.Equal(t, "the writer has tried to join", true, func() bool { return strings.Contains(fmt.Sprint(s.do(t, "acl", "log")), keyname.Flag) })
 	if in, err := reader.Inspect(t.Context(), "k"); err != nil || len(in.Readers) != 1 || len(in.Waiters) != 0 {
 		t.Errorf("Inspect: got %+v, %v; want one reader", in, err)
 	}
@@ -235,7 +236,7 @@ func TestPlainClientWaitsUntilServerQueueIsEmpty(t *testing.T) {
 	for i := range 50 {
 		l, previous := fair[i%2], held
 		go func() {
-			eventually(t, "the next client waits", true, func() bool { return s.hasWaiter(t, "k", l.cfg.Name) })
+			poll.Equal(t, "the next client waits", true, func() bool { return s.hasWaiter(t, "k", l.cfg.Name) })
 			previous.Release(t.Context())
 		}()
 		held = mustLease(t)(l.Acquire(t.Context(), "k"))
@@ -339,13 +340,13 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 					s.do(t, "publish", channel, "") // sooner than the next health check
 				}
 			}
-			eventually(t, "a new subscription", true, func() bool {
+			poll.Equal(t, "a new subscription", true, func() bool {
 				return subscription.Load() != old && strings.Contains(s.subscribers(t), "user="+user)
 			})
 			p.wantNotifications(t, "k")
 			mustCloseLocker(t, p.holder)
 			mustCloseLocker(t, p.waiter)
-			eventually(t, "subscriptions to credentials after Close", 0, tokens.Listeners)
+			poll.Equal(t, "subscriptions to credentials after Close", 0, tokens.Listeners)
 		})
 	}
 }
@@ -362,7 +363,7 @@ func TestIdleSubscriptionIsKept(t *testing.T) {
 			p.wantNotifications(t, "k")
 			before, _, _ := strings.Cut(s.subscribers(t), " ")
 			checkedTwice := regexp.MustCompile(`cmdstat_subscribe:calls=([3-9]|\d\d)`)
-			eventually(t, "two health checks", true, func() bool { return checkedTwice.MatchString(s.admin.Info(t.Context(), "commandstats").Val()) })
+			poll.Equal(t, "two health checks", true, func() bool { return checkedTwice.MatchString(s.admin.Info(t.Context(), "commandstats").Val()) })
 			p.wantNotifications(t, "k")
 			if after, _, _ := strings.Cut(s.subscribers(t), " "); after != before {
 				t.Errorf("the subscriber changed from %s to %s", before, after)
@@ -379,7 +380,7 @@ func TestCloseEndsSubscriptionsOnServers(t *testing.T) {
 	done := make(chan error)
 	go func() { _, err := l.AcquireShared(t.Context(), "k"); done <- err }()
 	for _, s := range servers {
-		eventually(t, "the waiter listens", true, func() bool { return s.hasWaiter(t, "k", "w") && s.subscribers(t) != "" })
+		poll.Equal(t, "the waiter listens", true, func() bool { return s.hasWaiter(t, "k", "w") && s.subscribers(t) != "" })
 	}
 	mustCloseLocker(t, l)
 	if err := <-done; !errors.Is(err, ErrClosed) {
@@ -387,9 +388,9 @@ func TestCloseEndsSubscriptionsOnServers(t *testing.T) {
 	}
 	mustCloseLocker(t, holder)
 	for _, s := range servers {
-		eventually(t, "connections after Close", 0, func() int { return s.conns(t) })
+		poll.Equal(t, "connections after Close", 0, func() int { return s.conns(t) })
 	}
-	eventually(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
+	poll.Equal(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
 }
 
 // A waiting writer reserves each restarted node, which must not keep the readers off it.
@@ -409,7 +410,7 @@ func TestReadersSurviveRollingRestart(t *testing.T) {
 	}
 	heal := func(s *realServer) {
 		for _, r := range readers {
-			eventually(t, "the reader is on the node", true, func() bool {
+			poll.Equal(t, "the reader is on the node", true, func() bool {
 				if err := r.Extend(t.Context(), time.Hour); errors.Is(err, ErrLost) {
 					t.Fatal(err)
 				}
@@ -435,7 +436,7 @@ func TestReadersSurviveRollingRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.do(t, "set", "k", string(node.Reserved), "px", time.Hour.Milliseconds())
-		eventually(t, "the writer waits", true, func() bool { return s.hasWaiter(t, "k", "writer") })
+		poll.Equal(t, "the writer waits", true, func() bool { return s.hasWaiter(t, "k", "writer") })
 		heal(s)
 	}
 	if err := errors.Join(readers[0].Release(t.Context()), readers[1].Release(t.Context()), <-done); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
@@ -40,7 +41,7 @@ func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 		"watchdog": func(lease *Lease, clk *clock.Skewed) {
 			clk.SetRate(1000)
 			defer clk.SetRate(1)
-			eventually(t, "watched leases", 0, func() int { return len(lease.locker.watchdog.leases()) })
+			poll.Equal(t, "watched leases", 0, func() int { return len(lease.locker.watchdog.leases()) })
 		},
 	} {
 		token := mustHandOver(t, acquire(t, third, key))
@@ -276,7 +277,7 @@ func TestResentAcquireDoesNotReviveToken(t *testing.T) {
 			routes[2].Set(100*time.Millisecond, false)
 			mem[2].Set(func(b *nodetest.Behaviour) { b.Mute = 1 })
 			lease := acquire(t, producer, "k")
-			eventually(t, "acquires sent to the third node", 2, mem[2].Asked)
+			poll.Equal(t, "acquires sent to the third node", 2, mem[2].Asked)
 			if hangs {
 				resume := mem[2].Stop()
 				_, err := lease.HandOver()

@@ -333,12 +333,6 @@ func mustCloseLocker(t testing.TB, l *Locker) {
 	}
 }
 
-// eventually polls report until it returns want, and fails the test on timeout.
-func eventually[T comparable](t testing.TB, what string, want T, report func() T) {
-	t.Helper()
-	flighttest.Eventually(t, what, want, report)
-}
-
 // serverVersion returns the major version of the server binary that tests use.
 func serverVersion(t testing.TB) int {
 	t.Helper()

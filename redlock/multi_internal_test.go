@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 func numberedKeys(n int) []string {
@@ -51,7 +52,7 @@ func TestDoAllBoundsConcurrency(t *testing.T) {
 	if err != nil || unbounded.Load() {
 		t.Errorf("got %.200v; unbounded number of goroutines: %t", err, unbounded.Load())
 	}
-	eventually(t, "keys left", 0, func() int { return len(servers[0].keys(t)) })
+	poll.Equal(t, "keys left", 0, func() int { return len(servers[0].keys(t)) })
 	if _, err := l.TryAcquireAll(t.Context(), numberedKeys(MaxKeys+1)); !errors.Is(err, ErrInvalid) {
 		t.Errorf("above the limit: got %.200v, want ErrInvalid", err)
 	}

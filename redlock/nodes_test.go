@@ -22,6 +22,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
@@ -765,7 +766,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		t.Fatal("no renewal")
 	}
 	for i, s := range servers {
-		eventually(t, fmt.Sprintf("connections of three lockers to node %d", i+1), 3, func() int { return s.conns(t) })
+		poll.Equal(t, fmt.Sprintf("connections of three lockers to node %d", i+1), 3, func() int { return s.conns(t) })
 	}
 	if err := lease.Release(context.Background()); err != nil {
 		t.Errorf("release: %v", err)
@@ -777,7 +778,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		if left := s.keys(t); len(left) > 0 {
 			t.Errorf("keys left on node %d: %q", i+1, left)
 		}
-		eventually(t, fmt.Sprintf("connections to node %d after Close", i+1), 0, func() int { return s.conns(t) })
+		poll.Equal(t, fmt.Sprintf("connections to node %d after Close", i+1), 0, func() int { return s.conns(t) })
 	}
 }
 
@@ -789,7 +790,7 @@ func startClusterMember(t testing.TB) *realServer {
 		slots = append(slots, slot)
 	}
 	s.do(t, slots...)
-	eventually(t, "the cluster is up", true, func() bool {
+	poll.Equal(t, "the cluster is up", true, func() bool {
 		info, _ := s.do(t, "cluster", "info").(string)
 		return strings.Contains(info, "cluster_state:ok")
 	})
@@ -938,7 +939,7 @@ func TestBusyNodeIsIdentifiedLater(t *testing.T) {
 // "ok" or "err".
 func (s *realServer) awaitBGSave(t *testing.T, status string) {
 	t.Helper()
-	eventually(t, "BGSAVE finished with the expected status", true, func() bool {
+	poll.Equal(t, "BGSAVE finished with the expected status", true, func() bool {
 		info, _ := s.do(t, "info", "persistence").(string)
 		return strings.Contains(info, "rdb_last_bgsave_status:"+status) && strings.Contains(info, "rdb_bgsave_in_progress:0")
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -29,9 +30,9 @@ func skipQuarantines(t testing.TB, l *Locker) {
 	t.Helper()
 	clk := l.clock.(*clock.Skewed)
 	for i := range l.nodes.Len() {
-		eventually(t, "the node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, clk.Now()) == nil })
+		poll.Equal(t, "the node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, clk.Now()) == nil })
 		clk.SetRate(1000)
-		eventually(t, "the quarantine is over", true, func() bool { return l.voters.Quarantined(i, clk.Now(), clk.Now()) == nil })
+		poll.Equal(t, "the quarantine is over", true, func() bool { return l.voters.Quarantined(i, clk.Now(), clk.Now()) == nil })
 		clk.SetRate(1)
 	}
 }
@@ -40,7 +41,7 @@ func skipQuarantines(t testing.TB, l *Locker) {
 func awaitVoters(t testing.TB, l *Locker) {
 	t.Helper()
 	for i := range l.nodes.Len() {
-		eventually(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodes.CannotVote(i, l.clock.Now()) == nil })
+		poll.Equal(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodes.CannotVote(i, l.clock.Now()) == nil })
 	}
 }
 
@@ -48,7 +49,7 @@ func awaitVoters(t testing.TB, l *Locker) {
 // has the given prefix. No attempt may succeed.
 func untilQuarantined(t testing.TB, l *Locker, key string, i int, prefix string) {
 	t.Helper()
-	eventually(t, "a vote reports that the node "+prefix, true, func() bool {
+	poll.Equal(t, "a vote reports that the node "+prefix, true, func() bool {
 		_, err := l.TryAcquire(context.Background(), key)
 		var failure *AttemptError
 		if !errors.As(err, &failure) {
@@ -104,7 +105,7 @@ func countQuarantinedVotes(votes []Vote, prefix string) (count int) {
 // that contains why.
 func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 	t.Helper()
-	eventually(t, why, true, func() bool {
+	poll.Equal(t, why, true, func() bool {
 		lease, err := l.TryAcquire(context.Background(), key)
 		if err == nil {
 			lease.Release(context.Background())
@@ -181,7 +182,7 @@ func TestServerWithReplacedDataIsQuarantined(t *testing.T) {
 		t.Helper()
 		host, port, _ := net.SplitHostPort(master.Addr())
 		replica.do(t, "replicaof", host, port)
-		eventually(t, "replica is synchronized", true, func() bool {
+		poll.Equal(t, "replica is synchronized", true, func() bool {
 			info, _ := replica.do(t, "info", "replication").(string)
 			return strings.Contains(info, "master_link_status:up")
 		})
@@ -239,7 +240,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 	for name, addr := range second {
 		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr, DialTimeout: hangTimeout}), other.node()}, realServerConfig())
 		attempts := 0
-		eventually(t, name+": the error names the duplicate", true, func() bool {
+		poll.Equal(t, name+": the error names the duplicate", true, func() bool {
 			lease, err := l.TryAcquire(context.Background(), name)
 			if !errors.Is(err, ErrNoQuorum) {
 				t.Fatalf("%s: with one of two servers up: got %v, %v; want ErrNoQuorum", name, lease, err)
@@ -300,7 +301,7 @@ func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
 	a := newServerLocker(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
 	known := newServerLocker(t, nodes, cfg)
 	awaitVoters(t, known)
-	eventually(t, "A has failed to reach the first node", true, func() bool { return link.Tally().Refused > 0 })
+	poll.Equal(t, "A has failed to reach the first node", true, func() bool { return link.Tally().Refused > 0 })
 
 	holder, _ := untilGranted(t, a, "k", 2)
 	if wiped.do(t, "get", "k") != string(holder.Token()) {
@@ -335,7 +336,7 @@ func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
 		rivals = append(rivals, newServerLocker(t, nodes, cfg))
 	}
 	for _, b := range rivals {
-		eventually(t, "an attempt depends on the wiped node", true, func() bool {
+		poll.Equal(t, "an attempt depends on the wiped node", true, func() bool {
 			_, err := b.TryAcquire(context.Background(), "k")
 			var failure *AttemptError
 			if !errors.As(err, &failure) {
@@ -385,7 +386,7 @@ func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
 // Redis refreshes its cached time only periodically.
 func awaitStep(t testing.TB, s *realServer) {
 	t.Helper()
-	eventually(t, "uptime reflects the clock step", true, func() bool {
+	poll.Equal(t, "uptime reflects the clock step", true, func() bool {
 		up := uptimeOf(t, s)
 		return up >= time.Minute || up < 0
 	})

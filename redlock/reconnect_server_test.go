@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
@@ -176,7 +177,7 @@ func TestFirstCallAfterOutageConnects(t *testing.T) {
 	if err := s.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	flighttest.Eventually(t, "attempts to reconnect have failed", true, func() bool { return refused.Load() >= 2 })
+	poll.Equal(t, "attempts to reconnect have failed", true, func() bool { return refused.Load() >= 2 })
 	if err := s.Restart(t.Context(), redisproc.Wipe); err != nil {
 		t.Fatal(err)
 	}

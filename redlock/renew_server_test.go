@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -75,7 +76,7 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 
 	leases := competeForKeys(t, lockers, keys)
 	for _, p := range proxies {
-		eventually(t, "requests on their way", 0, p.Pending)
+		poll.Equal(t, "requests on their way", 0, p.Pending)
 	}
 	var lacking, exposed int // leases that lack a node, and that the fault leaves without a quorum
 	holders := readHolders(t, servers, leases)
@@ -110,7 +111,7 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 	for _, lease := range leases {
 		lease.KeepAlive() // only now, so that the fault precedes the first renewal on any machine
 	}
-	eventually(t, "leases that are neither renewed nor lost", 0, func() (open int) {
+	poll.Equal(t, "leases that are neither renewed nor lost", 0, func() (open int) {
 		for _, lease := range leases {
 			if _, ok := renewed.Load(lease.Token().Digest()); !ok && lease.Remaining() > 0 {
 				open++
@@ -134,7 +135,7 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 	}
 	for _, l := range lockers {
 		for i := range minority {
-			eventually(t, "client has noticed the fault", true, func() bool {
+			poll.Equal(t, "client has noticed the fault", true, func() bool {
 				refreshConnections(l)
 				return l.nodes.Standing(i, l.clock.Now()) != nil
 			})

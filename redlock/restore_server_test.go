@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -93,7 +94,7 @@ func countAwaitedLeasesLost(t *testing.T, n, keys, waiters int, fault string) (l
 	}
 	for _, l := range others {
 		for _, lease := range leases {
-			eventually(t, "waiter has made an attempt", true, func() bool { return l.queue.Latest(lease.Key()) != nil })
+			poll.Equal(t, "waiter has made an attempt", true, func() bool { return l.queue.Latest(lease.Key()) != nil })
 		}
 	}
 
@@ -113,7 +114,7 @@ func countAwaitedLeasesLost(t *testing.T, n, keys, waiters int, fault string) (l
 		lease.KeepAlive() // only now, so that the fault precedes the first renewal on any machine
 	}
 	for _, lease := range leases {
-		eventually(t, "lease is renewed or lost", true, func() bool {
+		poll.Equal(t, "lease is renewed or lost", true, func() bool {
 			_, ok := renewed.Load(lease.Key())
 			return ok || lease.Remaining() == 0
 		})
@@ -139,7 +140,7 @@ func openImpatiently(t *testing.T, addrs []string, trace *Trace) *Locker {
 	}
 	t.Cleanup(func() { l.Close(t.Context()) }) // that context is done by then
 	for i := range nodes {
-		eventually(t, "node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, l.clock.Now()) == nil })
+		poll.Equal(t, "node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, l.clock.Now()) == nil })
 	}
 	return l
 }
@@ -155,7 +156,7 @@ func acquireBareMajority(t *testing.T, l *Locker, servers []*realServer, key str
 		t.Fatal(err)
 	}
 	for i := range servers {
-		eventually(t, "node has replied", true, func() bool { return lease.claim.IsSettled(i) })
+		poll.Equal(t, "node has replied", true, func() bool { return lease.claim.IsSettled(i) })
 	}
 	for _, s := range rest {
 		s.do(t, "del", key)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -71,7 +72,7 @@ func TestExecWithBestEffortStopsEarlierHolderAfterFlush(t *testing.T) {
 	h.awaitNumber("held")
 	for i := range h.servers {
 		c := h.client(i)
-		h.await("the lock on every node", func() bool { return c.Exists(t.Context(), "k").Val() == 1 })
+		poll.Until(h, "the lock on every node", func() bool { return c.Exists(t.Context(), "k").Val() == 1 })
 	}
 	for i := range h.servers {
 		h.must(h.client(i).FlushAll(t.Context()).Err())

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // state returns the state of a process: 'T' if it is stopped, 'Z' if it has exited,
@@ -22,7 +24,7 @@ func state(pid int) byte {
 
 func (h *host) awaitState(pid int, want byte) {
 	h.Helper()
-	h.await(fmt.Sprintf("process %d to reach state %c", pid, want), func() bool { return state(pid) == want })
+	poll.Until(h, fmt.Sprintf("process %d to reach state %c", pid, want), func() bool { return state(pid) == want })
 }
 
 func TestCommandDiesWithRedlock(t *testing.T) {

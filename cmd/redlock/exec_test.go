@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -66,7 +67,7 @@ func TestExecReportsHeldLockOrWaits(t *testing.T) {
 		h.start(`exec redlock exec -durable -wait 1m -at-least 20s k -- test -e go`),
 		h.start(`exec redlock exec -durable -wait 1m k -- echo ran`),
 	}
-	h.await("the waiters to connect", func() bool { return connections() >= before+len(waiters) })
+	poll.Until(h, "the waiters to connect", func() bool { return connections() >= before+len(waiters) })
 	waiters[2].signal(syscall.SIGTERM)
 	waiters[2].check(143, "")
 	h.write("go", "")
@@ -131,7 +132,7 @@ func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
 	for range processes {
 		all = append(all, h.start(strings.Repeat(`redlock exec -durable -fenced -wait 80s count -- sh add && `, rounds)+"true"))
 	}
-	h.await("the first updates", func() bool { return strings.Count(h.read("fences"), "\n") >= 5 })
+	poll.Until(h, "the first updates", func() bool { return strings.Count(h.read("fences"), "\n") >= 5 })
 	h.must(h.servers[0].Kill())
 	before := strings.Count(h.read("fences"), "\n")
 	for _, s := range all {
@@ -159,7 +160,7 @@ func TestExecForwardsSignals(t *testing.T) {
 		"INT": syscall.SIGINT, "HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT, "USR1": syscall.SIGUSR1, "USR2": syscall.SIGUSR2,
 	} {
 		s.signal(sig)
-		h.await("SIG"+name, func() bool { return strings.Contains(h.read("got"), name) })
+		poll.Until(h, "SIG"+name, func() bool { return strings.Contains(h.read("got"), name) })
 	}
 	s.signal(syscall.SIGTERM)
 	s.check(3, "")

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -21,7 +22,7 @@ func (h *host) enqueue(flags, command string) *script {
 	entry := regexp.MustCompile(fmt.Sprintf(` -l. .*\[%d\]\n`, s.Process.Pid))
 	for i := range h.servers {
 		c := h.client(i)
-		h.await("a waiter to join the queue", func() bool { return entry.MatchString(c.Get(h.Context(), "k:queue:{k}").Val()) })
+		poll.Until(h, "a waiter to join the queue", func() bool { return entry.MatchString(c.Get(h.Context(), "k:queue:{k}").Val()) })
 	}
 	return s
 }
@@ -66,7 +67,7 @@ func (h *host) runQueue(flags string) string {
 	waiters[2].check(143, "")
 	for i := range h.servers { // otherwise a server could give a turn to a dead waiter
 		c := h.client(i)
-		h.await("the subscriptions of two waiters to end", func() bool {
+		poll.Until(h, "the subscriptions of two waiters to end", func() bool {
 			list, _ := c.Do(h.Context(), "client", "list", "type", "pubsub").Text()
 			return strings.Count(list, "\n") == len(waiters)-2
 		})

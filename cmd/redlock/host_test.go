@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
@@ -138,20 +139,11 @@ func (h *host) read(name string) string {
 	return string(text)
 }
 
-func (h *host) await(what string, done func() bool) {
-	h.Helper()
-	for deadline := time.Now().Add(hang); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			h.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 // awaitNumber waits until a script has written a number, such as a process ID, to a
 // file.
 func (h *host) awaitNumber(name string) (n int) {
 	h.Helper()
-	h.await("a number in file "+name, func() bool {
+	poll.Until(h, "a number in file "+name, func() bool {
 		n, _ = strconv.Atoi(strings.TrimSpace(h.read(name)))
 		return n > 0
 	})
@@ -177,7 +169,7 @@ func (h *host) client(server int) *redis.Client {
 
 func (s *script) awaitOutput(text string) {
 	s.h.Helper()
-	s.h.await(strconv.Quote(text), func() bool { return strings.Contains(s.output.String(), text) })
+	poll.Until(s.h, strconv.Quote(text), func() bool { return strings.Contains(s.output.String(), text) })
 }
 
 // startProxies returns a proxy for each server, and a list of their URLs.

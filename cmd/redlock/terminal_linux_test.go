@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
@@ -77,7 +78,7 @@ func newShell(t *testing.T) *session {
 // expect waits for new output that contains text.
 func (s *session) expect(text string) {
 	s.Helper()
-	s.await(fmt.Sprintf("%q", text), func() bool {
+	poll.Until(s, fmt.Sprintf("%q", text), func() bool {
 		i := strings.Index(s.screen.String()[s.seen:], text)
 		if i >= 0 {
 			s.seen += i + len(text)
@@ -199,7 +200,7 @@ func TestCtrlZDuringResumeSuspendsCommand(t *testing.T) {
 		s.awaitState(first, 'T')
 		s.awaitState(last, 'T')
 		s.press("fg\n")
-		for start := time.Now(); state(first) == 'T' && state(last) == 'T' && time.Since(start) < hang; { // await would react too late
+		for start := time.Now(); state(first) == 'T' && state(last) == 'T' && time.Since(start) < hang; { // poll.Until would react too late
 		}
 		s.press(ctrlZ, "Stopped", "]$")
 	}
@@ -237,7 +238,7 @@ func TestSuspendedCommandIsKilledIfLockExpires(t *testing.T) {
 	s.press("$X -ttl 6s k -- sh -c 'sh worker & read line'\n")
 	pid := s.awaitNumber("pid")
 	s.press(ctrlZ, "Stopped", "]$")
-	s.await("the worker to stop", func() bool { return strings.ContainsRune("TDZ", rune(state(pid))) }) // D: its new child has stopped
+	poll.Until(s, "the worker to stop", func() bool { return strings.ContainsRune("TDZ", rune(state(pid))) }) // D: its new child has stopped
 	if state(pid) == 'Z' {
 		t.Error("a worker that ignores SIGTSTP ran until it was killed")
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -24,7 +25,7 @@ import (
 // runServiceEnv makes the test binary run the service instead of the tests.
 const runServiceEnv = "SERVICE_TEST_RUN_SERVICE"
 
-// patience bounds each wait. A passing test never reaches it.
+// patience bounds the waits for responses. A passing test never reaches it.
 const patience = 30 * time.Second
 
 func TestMain(m *testing.M) {
@@ -64,7 +65,7 @@ func TestProcessesShareLockAndShutDownCleanly(t *testing.T) {
 	second.expect(t, "POST", "/reports/slow", http.StatusConflict)
 
 	first.terminate(t)
-	waitFor(t, "new requests to be refused", func() bool { return first.status("GET", "/healthz") == 0 })
+	poll.Until(t, "new requests to be refused", func() bool { return first.status("GET", "/healthz") == 0 })
 	second.expect(t, "POST", "/reports/slow", http.StatusConflict)
 	if !server.Has("lock:report:slow") {
 		t.Error("the running request has no lock after SIGTERM")
@@ -143,7 +144,7 @@ func startService(t *testing.T, server *redisproc.TestServer) *service {
 		s.process.Kill()
 		t.Logf("output of %s:\n%s", s.addr, s.log)
 	})
-	waitFor(t, "the service to be healthy", func() bool { return s.status("GET", "/healthz") == http.StatusOK })
+	poll.Until(t, "the service to be healthy", func() bool { return s.status("GET", "/healthz") == http.StatusOK })
 	return s
 }
 
@@ -185,7 +186,7 @@ func (s *service) expect(t *testing.T, method, path string, want int) {
 
 func (s *service) waitForLog(t *testing.T, text string) {
 	t.Helper()
-	waitFor(t, "the message "+text, func() bool { return strings.Contains(s.log.String(), text) })
+	poll.Until(t, "the message "+text, func() bool { return strings.Contains(s.log.String(), text) })
 }
 
 func (s *service) terminate(t *testing.T) {
@@ -197,17 +198,8 @@ func (s *service) terminate(t *testing.T) {
 
 func (s *service) expectCleanExit(t *testing.T) {
 	t.Helper()
-	waitFor(t, "the service to exit", func() bool { return !s.process.Running() })
+	poll.Until(t, "the service to exit", func() bool { return !s.process.Running() })
 	if err := s.process.Wait(); err != nil {
 		t.Errorf("the service exited with %v", err)
-	}
-}
-
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
@@ -51,7 +52,7 @@ func (s *scenario) forceStaleWrite(work client.Work) {
 	// write but before the write has reached the server.
 	var writing history.Event
 	for s.record.read(); ; {
-		eventually(s.T, "the client starts a write", func() bool {
+		poll.Until(s.T, "the client starts a write", func() bool {
 			fresh := s.record.read()
 			i := slices.IndexFunc(fresh, func(e history.Event) bool { return e.Client == 0 && e.Op == history.OpAppend && e.Outcome == "" })
 			if i >= 0 {
@@ -73,7 +74,7 @@ func (s *scenario) forceStaleWrite(work client.Work) {
 	s.noteFault("client paused for %v with a TTL of %v", ms(client.Now()-stopped), ttl)
 	victim.cont()
 	var outcome []history.Outcome
-	eventually(s.T, "the client finishes its write", func() bool {
+	poll.Until(s.T, "the client finishes its write", func() bool {
 		outcome = s.outcome(writing)
 		return len(outcome) > 0
 	})
@@ -124,7 +125,7 @@ func (s *scenario) killHolder() {
 	s.Helper()
 	for {
 		victim := s.start(1, 1, func(c *client.Settings) { c.Hold = ttl })[0]
-		eventually(s.T, fmt.Sprintf("client %d holds a lock", victim.First), func() bool {
+		poll.Until(s.T, fmt.Sprintf("client %d holds a lock", victim.First), func() bool {
 			s.record.read()
 			return s.last(victim.First).Outcome == history.OK && s.last(victim.First).Op == history.OpAcquire
 		})

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
@@ -86,7 +87,7 @@ func (p *process) kill() {
 func (p *process) stop() {
 	p.t.Helper()
 	proc.Stop(p.child.OS())
-	eventually(p.t, "the client process has stopped", func() bool { return p.halted() })
+	poll.Until(p.t, "the client process has stopped", func() bool { return p.halted() })
 }
 
 func (p *process) cont() { proc.Continue(p.child.OS()) }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
@@ -30,7 +31,7 @@ func promoted(s *scenario) {
 	host, port, err := net.SplitHostPort(s.nodes[2].Peer())
 	s.must(err)
 	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", host, port).Err())
-	eventually(s.T, "the replica is in sync", func() bool {
+	poll.Until(s.T, "the replica is in sync", func() bool {
 		link, err := replica.Info(s.ctx, "replication", "master_link_status")
 		return err == nil && link == "up"
 	})
@@ -77,7 +78,7 @@ func promoted(s *scenario) {
 	warm(knows, "stock:1")
 	// A new client counts the replica's vote only if its uptime exceeds the
 	// quarantine.
-	eventually(s.T, "the replica's uptime exceeds the quarantine", func() bool {
+	poll.Until(s.T, "the replica's uptime exceeds the quarantine", func() bool {
 		up, err := replica.Info(s.ctx, "server", "uptime_in_seconds")
 		return err == nil && len(up) >= 2 && up >= "14"
 	})
@@ -101,7 +102,7 @@ func promoted(s *scenario) {
 	}
 	s.noteFault("lagging replica promoted")
 
-	eventually(s.T, "the old master's client quarantines the promoted replica", func() bool {
+	poll.Until(s.T, "the old master's client quarantines the promoted replica", func() bool {
 		lease, err := knows.TryAcquire(s.ctx, "stock:0")
 		if err == nil {
 			s.Fatalf("the old master's client acquired the lock while the first lease was valid for another %v: %v", first.Remaining(), lease)

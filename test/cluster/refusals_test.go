@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // A refusal is a fault that makes a node reply with errors.
@@ -60,7 +61,7 @@ func endlessScript(s *scenario, n *nodes.Node) func() {
 	done := make(chan error)
 	go func() { done <- c.Eval(s.ctx, "while true do end", nil).Err() }()
 	return func() {
-		eventually(s.T, "the script is killed", func() bool { return n.Admin.ScriptKill(s.ctx).Err() == nil })
+		poll.Until(s.T, "the script is killed", func() bool { return n.Admin.ScriptKill(s.ctx).Err() == nil })
 		if err := <-done; err == nil || !strings.Contains(err.Error(), "killed") {
 			s.Errorf("EVAL returned %v, want an error from SCRIPT KILL", err)
 		}
@@ -94,7 +95,7 @@ func (s *scenario) refuse(r refusal, which []*nodes.Node, during func()) {
 	for i, n := range which {
 		ends[i]()
 		var count int
-		eventually(s.T, n.Addr()+" has rejected a command with "+r.code, func() bool {
+		poll.Until(s.T, n.Addr()+" has rejected a command with "+r.code, func() bool {
 			var err error
 			count, err = n.Refused(s.ctx, r.code)
 			return err == nil && count > 0

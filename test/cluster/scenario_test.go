@@ -11,10 +11,11 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// waitTimeout is how long a test waits for an operation or condition before it fails.
+// waitTimeout is how long a test waits for an operation before it fails.
 const waitTimeout = 3 * time.Minute
 
 // The TTLs are short so that scenarios that wait for expiry finish quickly.
@@ -148,7 +149,7 @@ func (s *scenario) progress(n int) {
 
 func (s *scenario) progressSince(at time.Duration, n int) {
 	s.Helper()
-	eventually(s.T, fmt.Sprintf("clients have acquired %d leases since %v", n, (at-s.began).Round(time.Millisecond)), func() bool { return s.record.since(at) >= n })
+	poll.Until(s.T, fmt.Sprintf("clients have acquired %d leases since %v", n, (at-s.began).Round(time.Millisecond)), func() bool { return s.record.since(at) >= n })
 }
 
 // runFor lets the clients run for d. Use it only if there is no condition to wait
@@ -196,7 +197,7 @@ func (s *scenario) judge() history.Verdict {
 	run.Left = s.leftoverKeys(complete)
 	run.TimingBroken = s.timingBroken
 	for _, n := range s.nodes {
-		eventually(s.T, "all connections are closed on "+n.Addr(), func() bool {
+		poll.Until(s.T, "all connections are closed on "+n.Addr(), func() bool {
 			count, err := n.Connections(s.ctx)
 			return err == nil && count == 0
 		})
@@ -252,17 +253,5 @@ func (s *scenario) leftoverKeys(complete bool) (left []history.Left) {
 			return left
 		}
 		time.Sleep(10 * time.Millisecond)
-	}
-}
-
-// eventually polls a condition until it is true, and fails the test on timeout.
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for !is() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v waiting until %s", waitTimeout, what)
-		}
-		time.Sleep(5 * time.Millisecond)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -90,14 +91,14 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 				t.Helper()
 				for _, s := range all {
 					var before []int64
-					eventually(t, "the Locker has connected", func() bool {
+					poll.Until(t, "the Locker has connected", func() bool {
 						before = s.connections(t, ctx)
 						return len(before) > 0
 					})
 					if err := end(s); err != nil {
 						t.Fatal(err)
 					}
-					eventually(t, "the connections are dropped", func() bool {
+					poll.Until(t, "the connections are dropped", func() bool {
 						return s.link.Tally().Forgotten > 0 || !slices.ContainsFunc(s.connections(t, ctx), func(id int64) bool { return slices.Contains(before, id) })
 					})
 				}

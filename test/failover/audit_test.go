@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -18,7 +19,7 @@ func checkFindings(ctx context.Context, t *testing.T, cfg redlock.Config, n redl
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, testTimeout/4)
 	defer cancel()
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		report, err := redlock.Audit(context.WithoutCancel(ctx), []redlock.Node{n}, cfg)
 		must(t, err)
 		clean := report.QuorumMayVote

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -63,7 +64,7 @@ func (c cluster) upgrade(ctx context.Context, t *testing.T) {
 		must(t, err)
 		must(t, connect(t, replicas[0]).ClusterFailover(ctx).Err())
 		admin := connect(t, old)
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			if replicationInfo(ctx, admin, "role") != "slave" {
 				return errors.New("the old master has not stepped down")
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -83,7 +84,7 @@ func checkKeysWithBraces(ctx context.Context, t *testing.T, a, b *redlock.Locker
 				return nil
 			})
 		}()
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			state, err := b.Inspect(ctx, key)
 			if err == nil && len(state.Waiters) != 1 {
 				return fmt.Errorf("%q has %d waiters, want 1", key, len(state.Waiters))

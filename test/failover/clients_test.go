@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -84,7 +85,7 @@ func TestHealthyDeployments(t *testing.T) {
 			}
 			must(t, own.Close())
 		}
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			if s, g := connections()-sockets, runtime.NumGoroutine()-goroutines; s > 0 || g > 0 {
 				return fmt.Errorf("%d connections and %d goroutines are left", s, g)
 			}

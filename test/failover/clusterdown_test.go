@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -69,7 +70,7 @@ func TestWaitingCallRarelyConnectsWhileClusterIsDown(t *testing.T) {
 			// One slot without a master stops the whole cluster. Gossip would restore
 			// the slot, so its master gives it up first.
 			for _, admin := range admins {
-				eventually(ctx, t, func() error {
+				poll.NoError(ctx, t, func() error {
 					admin.ClusterDelSlots(ctx, 0)
 					if err := admin.Get(ctx, prefix).Err(); !redis.IsClusterDownError(err) {
 						return fmt.Errorf("got %v, want CLUSTERDOWN", err)
@@ -121,13 +122,13 @@ func TestBestEffortLeavesMasterThatIsCutOff(t *testing.T) {
 			must(t, err)
 			must(t, c.Isolate(ctx, old))
 			master := c.admin[c.replicaOf(old)]
-			eventually(ctx, t, func() error {
+			poll.NoError(ctx, t, func() error {
 				l.TryDo(ctx, "during", doNothing)
 				return master.Set(ctx, key+"2", 1, 0).Err()
 			})
 			promoted := time.Now()
 			ctx = lookupContext(ctx, t)
-			eventually(ctx, t, func() error {
+			poll.NoError(ctx, t, func() error {
 				return l.TryDo(ctx, "k", func(ctx context.Context, _ *redlock.Lease) error { return master.Get(ctx, key).Err() })
 			})
 			t.Logf("locked on the new master %v after its promotion", time.Since(promoted).Round(10*time.Millisecond))

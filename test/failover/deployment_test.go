@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
@@ -184,7 +185,7 @@ func closeLocker(l *redlock.Locker) {
 // provision calls Init, which spares new nodes their first quarantine.
 func provision(ctx context.Context, t testing.TB, cfg redlock.Config, nodes ...redlock.Node) {
 	t.Helper()
-	eventually(ctx, t, func() error { return redlock.Init(ctx, nodes, cfg) })
+	poll.NoError(ctx, t, func() error { return redlock.Init(ctx, nodes, cfg) })
 }
 
 // lockOnce waits for a lock and releases it.
@@ -230,7 +231,7 @@ func watchWrites(ctx context.Context, t testing.TB, d deployment, old *redisproc
 	t.Cleanup(func() { stop(); watchers.Wait() })
 	wait := func(check func() bool, what string) {
 		t.Helper()
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			mu.Lock()
 			defer mu.Unlock()
 			if !check() {

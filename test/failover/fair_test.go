@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -68,7 +69,7 @@ func checkNotificationsResume(ctx context.Context, t *testing.T, d deployment, f
 		}
 	}
 	old := d.master(ctx, t, nil)
-	eventually(ctx, t, handOver(old))
+	poll.NoError(ctx, t, handOver(old))
 	failOver(old)
-	eventually(ctx, t, handOver(d.master(ctx, t, old)))
+	poll.NoError(ctx, t, handOver(d.master(ctx, t, old)))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -59,8 +60,8 @@ func (c cluster) joinAsReplica(ctx context.Context, t *testing.T, s *redisproc.S
 	must(t, admin.Do(ctx, "cluster", "reset", reset).Err())
 	host, port, _ := net.SplitHostPort(c.Addrs()[0])
 	must(t, admin.ClusterMeet(ctx, host, port).Err())
-	eventually(ctx, t, func() error { return admin.ClusterReplicate(ctx, master.ClusterMyID(ctx).Val()).Err() })
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error { return admin.ClusterReplicate(ctx, master.ClusterMyID(ctx).Val()).Err() })
+	poll.NoError(ctx, t, func() error {
 		master.Publish(ctx, "channel", "") // CLUSTER SLOTS omits a replica that has copied nothing
 		if info := admin.ClusterInfo(ctx).Val(); !strings.Contains(info, "cluster_state:ok") {
 			return errors.New(info)
@@ -85,7 +86,7 @@ func TestFormerMemberDoesNotLeadToAnotherCluster(t *testing.T) {
 			former, others := ours.Members()[5], ours.Members()[:5]
 			for _, s := range ours.Members() {
 				admin := connect(t, s)
-				eventually(ctx, t, func() error { return checkListed(ctx, admin, former) })
+				poll.NoError(ctx, t, func() error { return checkListed(ctx, admin, former) })
 			}
 			var nodes []map[string]redlock.Node
 			for range 8 { // a node forgets the former member once another one has answered
@@ -159,7 +160,7 @@ func TestRecreatedClusterIsFoundThroughSeeds(t *testing.T) {
 	must(t, admin.FlushAll(ctx).Err())
 	must(t, admin.ClusterResetHard(ctx).Err())
 	must(t, admin.ClusterAddSlotsRange(ctx, 0, 16383).Err())
-	eventually(ctx, t, func() error { return admin.Set(ctx, "k", 1, 0).Err() })
+	poll.NoError(ctx, t, func() error { return admin.Set(ctx, "k", 1, 0).Err() })
 	cfg := bestEffortConfig(prefix)
 	for name, n := range nodes {
 		if err := newLocker(t, cfg, n).TryDo(ctx, name, doNothing); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -35,7 +36,7 @@ func TestPausedClusterMasterGivesTwoHolders(t *testing.T) {
 	// as it resumes. It pings a peer when the last reply is half the timeout old, and
 	// otherwise only one peer each second.
 	admin := connect(t, old)
-	eventually(ctx, t, func() error { return checkMastersReplied(ctx, admin, nodeTimeout/4) })
+	poll.NoError(ctx, t, func() error { return checkMastersReplied(ctx, admin, nodeTimeout/4) })
 	must(t, c.Isolate(ctx, old))
 	must(t, old.Stop())
 
@@ -71,7 +72,7 @@ func TestPausedSentinelMasterWithMinReplicasGivesTwoHolders(t *testing.T) {
 	must(t, old.Stop())
 	for _, s := range g.Members()[1:] {
 		replica := connect(t, s)
-		eventually(ctx, t, func() error { // a replica acknowledges once a second
+		poll.NoError(ctx, t, func() error { // a replica acknowledges once a second
 			if silence, _ := strconv.Atoi(replicationInfo(ctx, replica, "master_last_io_seconds_ago")); silence < 3 {
 				return fmt.Errorf("%s heard from its master %d s ago", s.Addr(), silence)
 			}
@@ -101,7 +102,7 @@ func checkResumedMasterGrants(ctx context.Context, t *testing.T, d deployment, c
 	wantTwoHolders(t, first, second)
 
 	admin := connect(t, old)
-	eventually(ctx, t, func() error { return checkRejectsWrites(ctx, admin, rejection) })
+	poll.NoError(ctx, t, func() error { return checkRejectsWrites(ctx, admin, rejection) })
 	t.Logf("S = %v, of which %v after resuming", time.Since(promoted).Round(10*time.Millisecond), time.Since(resumed).Round(10*time.Millisecond))
 	if current := d.master(ctx, t, old); current != master {
 		t.Errorf("the master changed from %s to %s", master.Addr(), current.Addr())
@@ -118,7 +119,7 @@ func TestReturnOfUndemotedMasterGivesTwoHolders(t *testing.T) {
 		t.Fatalf("master_replid2 is %q, want zeros, as on a server that was never a replica", id)
 	}
 	var second *redlock.Lease
-	eventually(ctx, t, func() (err error) {
+	poll.NoError(ctx, t, func() (err error) {
 		if second, err = l.TryAcquire(ctx, "k"); quarantineCause(err) != "" {
 			t.Fatalf("got %v, want no quarantine", err)
 		}
@@ -130,7 +131,7 @@ func TestReturnOfUndemotedMasterGivesTwoHolders(t *testing.T) {
 func TestReturnOfRestartedMasterQuarantines(t *testing.T) {
 	ctx := scenario(t)
 	_, l := failOverAndBack(ctx, t, func(old *redisproc.Server) { must(t, old.Restart(ctx, redisproc.Keep)) })
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		_, err := l.TryAcquire(ctx, "k")
 		if err == nil {
 			t.Fatal("got the lock, want a quarantine")
@@ -158,7 +159,7 @@ func failOverAndBack(ctx context.Context, t *testing.T, beforeReturn func(old *r
 	must(t, g.Isolate(ctx, old))
 	master := g.master(ctx, t, old)
 	g.setDownAfter(ctx, t, never)
-	eventually(ctx, t, func() error { return checkRejectsWrites(ctx, admin, "NOREPLICAS") })
+	poll.NoError(ctx, t, func() error { return checkRejectsWrites(ctx, admin, "NOREPLICAS") })
 	// The sentinels would prefer the other replica, which has more data.
 	other := slices.DeleteFunc(g.Members(), func(s *redisproc.Server) bool { return s == old || s == master })[0]
 	must(t, connect(t, other).ConfigSet(ctx, "replica-priority", "0").Err())

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
@@ -134,7 +135,7 @@ func (l *load) addProcess(name, url string, env ...string) {
 // it acquired the first.
 func (l *load) waitForLock(w *worker, after time.Duration) (acquired time.Duration) {
 	l.t.Helper()
-	eventually(l.ctx, l.t, func() error {
+	poll.NoError(l.ctx, l.t, func() error {
 		holds, _ := w.since(after)
 		if len(holds) == 0 {
 			return fmt.Errorf("%s has no lock", w.name)
@@ -156,7 +157,7 @@ func (l *load) waitForLocks(after time.Duration) {
 // waitForQuarantine returns the first quarantine of w after the given time.
 func (l *load) waitForQuarantine(w *worker, after time.Duration) (first observation) {
 	l.t.Helper()
-	eventually(l.ctx, l.t, func() error {
+	poll.NoError(l.ctx, l.t, func() error {
 		_, quarantines := w.since(after)
 		if len(quarantines) == 0 {
 			return fmt.Errorf("%s reports no quarantine", w.name)

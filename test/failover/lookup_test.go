@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -167,7 +168,7 @@ func TestLeaderKeepsTermWhenConnectionsAreDropped(t *testing.T) {
 		elector, err := jobs.StartElector(ctx, newLocker(t, cfg, fromClient(t, newClient(o))), key, nil)
 		must(t, err)
 		defer elector.Stop()
-		eventually(ctx, t, func() error { return elector.IsLeader(ctx) })
+		poll.NoError(ctx, t, func() error { return elector.IsLeader(ctx) })
 		must(t, elector.Do(ctx, func(term context.Context, _ *redlock.Lease) error {
 			f.forget()
 			pause(term, cfg.TTL)

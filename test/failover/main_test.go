@@ -101,16 +101,6 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// eventually calls check until it returns nil, and fails t if ctx is done first.
-func eventually(ctx context.Context, t testing.TB, check func() error) {
-	t.Helper()
-	for err := check(); err != nil; err = check() {
-		if !pause(ctx, 20*time.Millisecond) {
-			t.Fatalf("timed out: %v", err)
-		}
-	}
-}
-
 // pause waits for d, and returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {

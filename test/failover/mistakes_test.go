@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -86,7 +87,7 @@ func checkRefused(ctx context.Context, t *testing.T, cfg redlock.Config, n redlo
 	defer cancel()
 	l := newLocker(t, cfg, n)
 	var last error
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		_, err := l.TryAcquire(context.WithoutCancel(ctx), "k")
 		if last = err; !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Fatalf("got %v, want ErrNoQuorum", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -93,7 +94,7 @@ func sentinelOutage(ctx context.Context, t testing.TB, f fault) outageSetup {
 			must(t, g.Isolate(ctx, old))
 		default:
 			sentinel := connect(t, g.Sentinels()[0])
-			eventually(ctx, t, func() error { return sentinel.Do(ctx, "sentinel", "failover", g.MasterName()).Err() })
+			poll.NoError(ctx, t, func() error { return sentinel.Do(ctx, "sentinel", "failover", g.MasterName()).Err() })
 		}
 	}}
 }
@@ -181,7 +182,7 @@ func (m *outageMeter) wait(ctx context.Context, t testing.TB) (lost int) {
 	t.Helper()
 	for _, quarantined := range m.quarantined {
 		for key, granted := range m.granted {
-			eventually(ctx, t, func() error {
+			poll.NoError(ctx, t, func() error {
 				if at := quarantined.Load(); at == 0 || granted.Load() < at+int64(10*time.Second) {
 					return fmt.Errorf("%s was last granted at %d, and the quarantine began at %d", key, granted.Load(), at)
 				}

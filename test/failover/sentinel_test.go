@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -86,7 +87,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 		c := connect(t, replica)
 		for _, contest := range contests {
 			if contest.cfg.Strict {
-				eventually(ctx, t, func() error { return c.Get(ctx, contest.cfg.KeyPrefix+"quorumlock:marker").Err() })
+				poll.NoError(ctx, t, func() error { return c.Get(ctx, contest.cfg.KeyPrefix+"quorumlock:marker").Err() })
 			}
 		}
 	}
@@ -100,7 +101,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 	}
 	master := connect(t, g.master(ctx, t, old))
 	// Without Strict, only a low uptime quarantines the new master.
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		report, err := redlock.Audit(ctx, []redlock.Node{redlock.Redis(master.Options())}, contests[control].cfg)
 		if err == nil && !report.QuorumMayVote {
 			err = errors.New(report.Nodes[0].WhyNot)
@@ -121,7 +122,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 		}
 		var cause redlock.QuarantineCause
 		var lease *redlock.Lease
-		eventually(ctx, t, func() (err error) {
+		poll.NoError(ctx, t, func() (err error) {
 			lease, err = c.contender.TryAcquire(ctx, "k")
 			cause = cmp.Or(quarantineCause(err), cause)
 			return err
@@ -202,7 +203,7 @@ func TestSentinelPlannedFailover(t *testing.T) {
 	overlap := watchWrites(ctx, t, g, old)
 	l.survive("SENTINEL FAILOVER", func() {
 		sentinel := connect(t, g.Sentinels()[0])
-		eventually(ctx, t, func() error { return sentinel.Do(ctx, "sentinel", "failover", g.MasterName()).Err() })
+		poll.NoError(ctx, t, func() error { return sentinel.Do(ctx, "sentinel", "failover", g.MasterName()).Err() })
 		master := g.master(ctx, t, old)
 		l.addBothWays("new", g)
 		t.Logf("S = %v", overlap(master))
@@ -262,7 +263,7 @@ func TestFailoverOfOneNodeAmongThreeCausesNoOutage(t *testing.T) {
 		for way, n := range bothWays(t, failing) {
 			nodes := append([]redlock.Node{n}, rest(way)...)
 			provision(ctx, t, cfg, nodes...)
-			eventually(ctx, t, func() error {
+			poll.NoError(ctx, t, func() error {
 				report, err := redlock.Audit(ctx, nodes, cfg)
 				if err == nil && report.Voters != 3 {
 					err = fmt.Errorf("%d voters: %v", report.Voters, report.Findings)
@@ -329,7 +330,7 @@ func TestGroupListedTwiceHasOneVote(t *testing.T) {
 		cfg := strictConfig()
 		cfg.KeyPrefix, cfg.Fenced, cfg.MaxTTL = name+":", false, time.Second
 		l := newLocker(t, cfg, nodes...)
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			report, err := l.Audit(ctx)
 			if err == nil && (report.Voters != 1 || !strings.Contains(fmt.Sprint(report.Findings), "same server")) {
 				err = fmt.Errorf("%d voters: %v", report.Voters, report.Findings)

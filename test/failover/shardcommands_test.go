@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -139,7 +140,7 @@ func TestCanceledMoveQuarantinesShard(t *testing.T) {
 	must(t, c.admin[from].Do(ctx, "cluster", "setslot", keyname.Shards[0].Slot, "stable").Err())
 
 	other := newLocker(t, shardConfig(), c.fromClient(t)...)
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		_, err := other.TryAcquire(ctx, "k")
 		if err == nil {
 			t.Fatal("the lock has two holders")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -121,7 +122,7 @@ func (c shardedCluster) replicaOf(master *redisproc.Server) *redisproc.Server {
 // waitForRole waits until s has the given role in a working cluster.
 func (c shardedCluster) waitForRole(ctx context.Context, t testing.TB, s *redisproc.Server, role string) {
 	t.Helper()
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		got, info := replicationInfo(ctx, c.admin[s], "role"), c.admin[s].ClusterInfo(ctx).Val()
 		if got != role || !strings.Contains(info, "cluster_state:ok") {
 			return fmt.Errorf("%s has the role %q, want %s:\n%s", s.Addr(), got, role, info)
@@ -133,7 +134,7 @@ func (c shardedCluster) waitForRole(ctx context.Context, t testing.TB, s *redisp
 // waitForVoters waits until n nodes vote for l.
 func waitForVoters(ctx context.Context, t testing.TB, l *redlock.Locker, n int) (report *redlock.Report) {
 	t.Helper()
-	eventually(ctx, t, func() (err error) {
+	poll.NoError(ctx, t, func() (err error) {
 		if report, err = l.Audit(ctx); err == nil && report.Voters != n {
 			err = fmt.Errorf("%d voters, want %d: %v", report.Voters, n, report.Findings)
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -218,7 +219,7 @@ func TestBareMajoritySurvivesShardFailover(t *testing.T) {
 	}
 	must(t, next.Set(ctx, stored+"taken", "competitor", time.Minute).Err())
 	for _, l := range []*redlock.Locker{holder, other} {
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			seen, err := l.Inspect(ctx, "unused")
 			return errors.Join(err, seen.Votes[0].Err)
 		})
@@ -228,7 +229,7 @@ func TestBareMajoritySurvivesShardFailover(t *testing.T) {
 		if _, err := other.TryAcquire(ctx, key); err == nil {
 			t.Fatalf("%s has two holders", key)
 		}
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			err := lease.Extend(ctx, cfg.TTL)
 			if errors.Is(err, redlock.ErrLost) {
 				t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -53,7 +54,7 @@ func (c shardedCluster) waitForKeys(ctx context.Context, t *testing.T, pattern s
 	ctx, cancel := context.WithTimeout(ctx, testTimeout/8)
 	defer cancel()
 	for i, tag := range []string{"{ql1-bhvm}", "{ql2-gmrs}", "{ql3-bgzd}"} {
-		eventually(ctx, t, func() error {
+		poll.NoError(ctx, t, func() error {
 			keys, err := c.admin[c.Members()[i]].Keys(ctx, pattern).Result()
 			slices.Sort(keys)
 			if want := strings.ReplaceAll(fmt.Sprint(want), "TAG", tag); err == nil && fmt.Sprint(keys) != want {
@@ -118,7 +119,7 @@ func testShardQueue(ctx context.Context, t *testing.T, c shardedCluster) {
 	defer cancel()
 	served := make(chan error, 1)
 	go func() { served <- writer.Do(ctx, key, doNothing) }()
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		seen, err := reader.Inspect(ctx, key)
 		if err == nil && (len(seen.Readers) != 1 || !slices.Equal(seen.Waiters, []redlock.Waiter{{Name: "writer"}})) {
 			err = fmt.Errorf("got %v, want a reader and a waiter", seen)
@@ -126,7 +127,7 @@ func testShardQueue(ctx context.Context, t *testing.T, c shardedCluster) {
 		return err
 	})
 	// Every member gets every message, so only its channel tells which shard sent one.
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		var channels []string
 		for _, s := range c.Members()[:3] {
 			channels = append(channels, c.admin[s].PubSubChannels(ctx, "quorumlock:*").Val()...)
@@ -159,7 +160,7 @@ func testShardSemaphoreAndJobs(ctx context.Context, t *testing.T, c shardedClust
 func testShardListedTwice(ctx context.Context, t *testing.T, c shardedCluster) {
 	first, second := fromURL(t, c.urlVia(c.Addrs()[0])), fromURL(t, c.urlVia(c.Addrs()[1]))
 	l := newLocker(t, shardConfig(), first, second, fromURL(t, c.urlVia(c.Addrs()[2])))
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		_, err := l.TryAcquire(ctx, "twice")
 		if err == nil {
 			t.Fatal("one shard made a quorum")

@@ -9,20 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// eventually calls check until it returns nil, and fails t after half a minute.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out: %v", err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+// waitContext returns a context that limits one wait to half a minute.
+func waitContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	t.Cleanup(cancel)
+	return ctx
 }
 
 func TestUserMayUseEveryFeature(t *testing.T) {
@@ -74,7 +70,7 @@ func checkLocking(t *testing.T, cfg redlock.Config, pods []*pod) {
 	if err := errors.Join(lease.Extend(ctx, cfg.TTL), lease.Release(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	poll.NoError(waitContext(t), t, func() error {
 		_, err := rival.TryAcquire(ctx, "key")
 		return err
 	})
@@ -86,7 +82,7 @@ func checkAudit(t *testing.T, cfg redlock.Config, nodes []redlock.Node) {
 	// The pods do not persist, so Audit would object to DurableNodes. A short MaxTTL
 	// ends their first quarantine instead.
 	cfg.DurableNodes, cfg.TTL, cfg.MaxTTL, cfg.NodeTimeout = false, time.Second, time.Second, 250*time.Millisecond
-	eventually(t, func() error {
+	poll.NoError(waitContext(t), t, func() error {
 		report, err := redlock.Audit(t.Context(), nodes, cfg)
 		if err != nil {
 			return err
@@ -116,7 +112,7 @@ func TestReleaseNotifiesFairWaiter(t *testing.T) {
 	defer cancel()
 	var waitErr error
 	waiting.Go(func() { _, waitErr = waiter.Acquire(ctx, "key") })
-	eventually(t, func() error {
+	poll.NoError(waitContext(t), t, func() error {
 		if len(admin.PubSubChannels(ctx, "quorumlock:*").Val()) == 0 {
 			return errors.New("the waiter has not subscribed")
 		}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // An executable runs one of the programs, with its nodes in REDLOCK_NODES and its prefix
@@ -52,7 +54,7 @@ func (r executable) check(t *testing.T, want int, line string, args ...string) s
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	var got int
-	eventually(func() bool {
+	poll.BecomesTrue(func() bool {
 		stdout.Reset()
 		cmd := r.command(guarded(t), line, args...)
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -105,7 +107,7 @@ func (r executable) start(t *testing.T, line string, args ...string) process {
 
 func (p process) awaitOutput(t *testing.T, text string) {
 	t.Helper()
-	if !eventually(func() bool { return strings.Contains(readFile(t, p.log), text) }) {
+	if !poll.BecomesTrue(func() bool { return strings.Contains(readFile(t, p.log), text) }) {
 		t.Fatalf("%q did not print %q:\n%s", p.cmd.Args[1:], text, readFile(t, p.log))
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -187,7 +188,7 @@ func TestStoredWaiterStaysFirst(t *testing.T) {
 		}()
 		for _, url := range urls {
 			node, queue := newClient(t, url), ""
-			if !eventually(func() bool {
+			if !poll.BecomesTrue(func() bool {
 				queue = node.Get(t.Context(), queueKey).Val()
 				return strings.Contains(queue, cfg.Name)
 			}) || !regexp.MustCompile("(?s)"+scene.Waiter+".*"+cfg.Name).MatchString(queue) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 func TestOrdersIsCompatible(t *testing.T) {
@@ -46,7 +47,7 @@ func TestOrdersIsCompatible(t *testing.T) {
 			var status int
 			var body string
 			// Retry, because the service may not be ready yet.
-			if !eventually(func() bool {
+			if !poll.BecomesTrue(func() bool {
 				status, body = sendRequest(t, f[1], url+f[2], f[3])
 				return status != http.StatusServiceUnavailable
 			}) || strconv.Itoa(status) != f[0] || body == "404 page not found\n" {
@@ -55,7 +56,7 @@ func TestOrdersIsCompatible(t *testing.T) {
 		}
 		// Each scrape reaches one instance, and background jobs record some metrics.
 		missing := releasedLines(t, "orders", "metrics.txt")
-		if !eventually(func() bool {
+		if !poll.BecomesTrue(func() bool {
 			_, body := sendRequest(t, "GET", url+"/metrics", "")
 			missing = slices.DeleteFunc(missing, func(series string) bool { return hasSeries(body, series) })
 			return len(missing) == 0
@@ -94,7 +95,7 @@ func startOrders(t *testing.T, program string) (url string) {
 	}
 	t.Cleanup(func() { cmd.Wait() })
 	example := regexp.MustCompile(`http://127\.0\.0\.1:\d+/orders`)
-	if !eventually(func() bool {
+	if !poll.BecomesTrue(func() bool {
 		url = example.FindString(readFile(t, log.Name()))
 		return url != ""
 	}) {
@@ -121,14 +122,4 @@ func sendRequest(t *testing.T, method, url, body string) (int, string) {
 		t.Fatal(err)
 	}
 	return resp.StatusCode, string(data)
-}
-
-// eventually polls cond and reports whether it became true within a minute.
-func eventually(cond func() bool) bool {
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if cond() {
-			return true
-		}
-	}
-	return false
 }

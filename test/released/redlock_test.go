@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
 	"github.com/quorumlock/quorumlock/test/released/scene"
@@ -109,7 +110,7 @@ func testExecSignals(t *testing.T, r executable) {
 		holder := r.start(t, "exec -durable -wait 1m -fair job -- sh -c", runUntilStopped)
 		holder.awaitOutput(t, "started")
 		waiter := r.start(t, "exec -durable -wait 1m -fair job -- sh -c", mustNotRun)
-		if !eventually(func() bool { return node.Exists(t.Context(), "job:queue:{job}").Val() == 1 }) {
+		if !poll.BecomesTrue(func() bool { return node.Exists(t.Context(), "job:queue:{job}").Val() == 1 }) {
 			t.Fatal("exec -fair did not join the queue")
 		}
 		waiter.checkExit(t, sig, 128+int(sig))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -189,7 +190,7 @@ func TestThreeServerlessCachesVoteAfterFirstQuarantine(t *testing.T) {
 	defer cancel()
 	_, err = l.Acquire(ctx, "other")
 	check(t, err)
-	eventually(t, "three voters", func() bool {
+	poll.UntilWithBackoff(t, "three voters", func() bool {
 		report, err := l.Audit(t.Context())
 		check(t, err)
 		return report.Voters == 3 && report.Nodes[0].Run == ""
@@ -217,7 +218,7 @@ func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
 	s := startService(t, p, server)
 	check(t, s.provision(t, cfg))
 	check(t, server.StepClock(time.Hour))
-	eventually(t, "the clock step", func() bool { return time.Until(server.Time()) > time.Hour/2 })
+	poll.UntilWithBackoff(t, "the clock step", func() bool { return time.Until(server.Time()) > time.Hour/2 })
 	_, err := tryAcquire(t, s.nodes(), cfg, "key")
 	wantQuarantine(t, err, node.CauseClockJump)
 	if n := audit(t, s.nodes(), cfg).Nodes[0]; n.QuarantineCause != node.CauseClockJump {

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -42,7 +43,7 @@ func TestDurableNodeVotesAsSoonAsItHasLoaded(t *testing.T) {
 			check(t, server.Kill())
 			restarted := make(chan error, 1)
 			go func() { restarted <- server.Restart(t.Context(), redisproc.Keep) }()
-			eventually(t, "the Locker to reach the loading server", func() bool {
+			poll.UntilWithBackoff(t, "the Locker to reach the loading server", func() bool {
 				_, err := l.Inspect(t.Context(), "key")
 				return strings.Contains(fmt.Sprint(err), "LOADING")
 			})
@@ -63,7 +64,7 @@ func TestDurableNodeVotesAsSoonAsItHasLoaded(t *testing.T) {
 			server.Do("config", "set", "key-load-delay", 0)
 			check(t, <-restarted)
 
-			eventually(t, "a new connection", func() bool {
+			poll.UntilWithBackoff(t, "a new connection", func() bool {
 				_, err := l.Inspect(t.Context(), "key")
 				return err == nil || quarantines.Load() > 0
 			})

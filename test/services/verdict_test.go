@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -268,7 +269,7 @@ func releaseToWaiter(t *testing.T, s *service, cfg redlock.Config, lease *redloc
 		defer close(done)
 		waiter.Acquire(ctx, "key")
 	}()
-	eventually(t, "a waiter", func() bool { return s.joins.Load() > joins })
+	poll.UntilWithBackoff(t, "a waiter", func() bool { return s.joins.Load() > joins })
 	queued = server.Has(node.QueueKey(cfg.KeyPrefix + "key"))
 	published := server.Calls("echo")
 	released = lease.Release(t.Context()) == nil

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
@@ -84,7 +85,7 @@ func deploy(t *testing.T) *deployment {
 	}
 	startSignal.Close()
 	for _, in := range d.instances {
-		eventually(t, "an instance is ready", func() bool {
+		poll.UntilWithBackoff(t, "an instance is ready", func() bool {
 			status, _ := d.get(t, in.url+"/readyz")
 			return status == http.StatusOK
 		})
@@ -187,14 +188,4 @@ func (d *deployment) countOrders(t *testing.T, pattern string) (n int) {
 	t.Helper()
 	must(t, d.db.QueryRowContext(t.Context(), "SELECT count(*) FROM orders WHERE body LIKE $1", pattern).Scan(&n))
 	return n
-}
-
-// eventually polls done until it returns true.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }

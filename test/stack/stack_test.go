@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 const (
@@ -136,11 +138,11 @@ func testDistinctRequestsLeaveNoKeys(t *testing.T, d *deployment) {
 	before, round := [3]int64{}, 0
 	for ; before != oneCounterPerProduct && round < 20; round++ {
 		d.orderDistinct(t, fmt.Sprint("warm-up-", round, "-"), products)
-		eventually(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
+		poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
 		before = d.keyCounts(t)
 	}
 	d.orderDistinct(t, "distinct-", distinctRequests)
-	eventually(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
+	poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
 	if after := d.keyCounts(t); after != before || after != oneCounterPerProduct {
 		t.Errorf("the nodes had %v keys before and %v after, want %v", before, after, oneCounterPerProduct)
 	}

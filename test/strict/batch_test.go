@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -63,7 +64,7 @@ func closeGate(c *client, p *redisproc.Proxy, gate *sync.RWMutex) {
 		return redisproc.Forward
 	})
 	c.Inspect(c.t.Context(), "gate")
-	eventually(c.t, "the gate to close", closed.Load)
+	poll.UntilWithBackoff(c.t, "the gate to close", closed.Load)
 }
 
 // A batchShape describes how the calls of a batchRun reach the victim.

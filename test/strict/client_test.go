@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -113,7 +114,7 @@ func (c *client) connections(name string) (n int) {
 func (c *client) waitConnected(servers ...*server) {
 	c.t.Helper()
 	for _, s := range servers {
-		eventually(c.t, "a connection", func() bool { return c.connections(s.Addr()) > 0 })
+		poll.UntilWithBackoff(c.t, "a connection", func() bool { return c.connections(s.Addr()) > 0 })
 	}
 }
 
@@ -121,7 +122,7 @@ func (c *client) waitConnected(servers ...*server) {
 // given cause.
 func (c *client) waitQuarantine(s *server, cause node.QuarantineCause) (found redlock.QuarantineEvent) {
 	c.t.Helper()
-	eventually(c.t, "a quarantine event", func() bool {
+	poll.UntilWithBackoff(c.t, "a quarantine event", func() bool {
 		_, events := c.events()
 		for _, e := range events {
 			if e.Node == s.Addr() && e.Cause == cause {
@@ -144,7 +145,7 @@ func (c *client) noticeRestart(s *server) {
 // wantRefused checks that the client excludes s, with a message that contains text.
 func (c *client) wantRefused(s *server, text string) {
 	c.t.Helper()
-	eventually(c.t, "a node event", func() bool {
+	poll.UntilWithBackoff(c.t, "a node event", func() bool {
 		events, _ := c.events()
 		for _, e := range events {
 			switch {
@@ -206,7 +207,7 @@ func (c *client) wantHeld(key string) {
 // from getting the lock.
 func (c *client) wantQuarantined(key string, cause node.QuarantineCause) (found *redlock.QuarantineError) {
 	c.t.Helper()
-	eventually(c.t, "a vote from a quarantined node", func() bool {
+	poll.UntilWithBackoff(c.t, "a vote from a quarantined node", func() bool {
 		_, err := c.TryAcquire(c.t.Context(), key)
 		if err == nil {
 			c.t.Fatalf("TryAcquire(%q) succeeded, want a quarantine with cause %s", key, cause)
@@ -222,7 +223,7 @@ func (c *client) wantQuarantined(key string, cause node.QuarantineCause) (found 
 // waitVoters waits until n nodes count toward the quorum.
 func (c *client) waitVoters(n int) {
 	c.t.Helper()
-	eventually(c.t, "the nodes to vote", func() bool {
+	poll.UntilWithBackoff(c.t, "the nodes to vote", func() bool {
 		report, err := c.Audit(c.t.Context())
 		check(c.t, err)
 		if report.Voters == n {

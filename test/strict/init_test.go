@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -54,7 +55,7 @@ func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
 		{"uptime", withTTL(shortestTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
 		{"negative uptime", long, true, func(t *testing.T, s *server) {
 			s.stepClock(-time.Hour)
-			eventually(t, "a negative uptime", func() bool { return strings.HasPrefix(s.Info("server", "uptime_in_seconds"), "-") })
+			poll.UntilWithBackoff(t, "a negative uptime", func() bool { return strings.HasPrefix(s.Info("server", "uptime_in_seconds"), "-") })
 		}},
 		{"replication ID", long, false, func(t *testing.T, s *server) {
 			s.Follow(startServer(t, redisproc.Options{}).TestServer)
@@ -174,7 +175,7 @@ func TestInitKeepsMarkerWrittenMeanwhile(t *testing.T) {
 			})
 			result := make(chan error, 1)
 			go func() { result <- redlock.Init(t.Context(), []redlock.Node{nodeAt(p.Addr())}, long) }()
-			eventually(t, "Init to write", func() bool {
+			poll.UntilWithBackoff(t, "Init to write", func() bool {
 				requests := p.Recorded()
 				return len(requests) > 0 && isMarkerWrite(requests[len(requests)-1])
 			})
@@ -268,14 +269,14 @@ func TestInitStopsWhenCanceled(t *testing.T) {
 			go func() {
 				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), patientNode{nodeAt(p.Addr())}}, long)
 			}()
-			eventually(t, "Init to return", func() bool { return len(result) > 0 })
+			poll.UntilWithBackoff(t, "Init to return", func() bool { return len(result) > 0 })
 			if err := <-result; !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v, want context.Canceled", err)
 			}
 			if name != "write" {
 				wantEmpty(t, servers...)
 			}
-			eventually(t, "Init's connection to close", func() bool { return servers[0].Info("clients", "connected_clients") == "1" })
+			poll.UntilWithBackoff(t, "Init's connection to close", func() bool { return servers[0].Info("clients", "connected_clients") == "1" })
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -104,7 +105,7 @@ func TestMixedFleet(t *testing.T) {
 	strict.acquire("a")
 	old.acquire("b")
 	for _, s := range servers { // otherwise the other client's attempt could reach a node first
-		eventually(t, "the last grants", func() bool { return s.Has("a") && s.Has("b") })
+		poll.UntilWithBackoff(t, "the last grants", func() bool { return s.Has("a") && s.Has("b") })
 	}
 	old.wantHeld("a")
 	strict.wantHeld("b")

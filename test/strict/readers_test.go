@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -86,7 +87,7 @@ func (r *room) visit(_ context.Context, lease *redlock.Lease) error {
 func (r *room) waitForVisits(n int) {
 	count := func() int { r.mu.Lock(); defer r.mu.Unlock(); return r.visits }
 	n += count()
-	eventually(r.t, "more leases", func() bool { return count() >= n })
+	poll.UntilWithBackoff(r.t, "more leases", func() bool { return count() >= n })
 }
 
 func TestReadersAndSlotsStaySafeAcrossRestarts(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -224,7 +225,7 @@ func (s scenario) play(w *world) (got outcome, inTime bool) {
 	}
 
 	var second *redlock.Lease
-	eventually(t, "B to get the lock", func() bool {
+	poll.UntilWithBackoff(t, "B to get the lock", func() bool {
 		var err error
 		second, err = w.b.TryAcquire(t.Context(), lockKey)
 		held := first.Remaining() > 0

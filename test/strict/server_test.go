@@ -18,6 +18,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -29,17 +30,6 @@ func TestMain(m *testing.M) {
 
 // patience limits waits for something that must happen.
 const patience = time.Minute
-
-// eventually polls until done returns true.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline, pause := time.Now().Add(patience), time.Millisecond; !done(); pause = min(2*pause, 100*time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(pause)
-	}
-}
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -141,7 +131,7 @@ func (s *server) stepClock(by time.Duration) {
 	s.t.Helper()
 	check(s.t, s.StepClock(by))
 	s.ahead += by
-	eventually(s.t, "the clock step", func() bool {
+	poll.UntilWithBackoff(s.t, "the clock step", func() bool {
 		const margin = 10 * time.Millisecond
 		earliest := time.Now().Add(s.ahead - margin)
 		now := s.Time()
@@ -174,7 +164,7 @@ func (s *server) marker() (m marker) {
 func (s *server) waitMarkerAge(d time.Duration) {
 	s.t.Helper()
 	id := s.marker().id
-	eventually(s.t, "the marker to age", func() bool {
+	poll.UntilWithBackoff(s.t, "the marker to age", func() bool {
 		ttl, err := strconv.ParseInt(s.Do("pttl", markerKey), 10, 64)
 		check(s.t, err)
 		return id-ttl >= d.Milliseconds()
@@ -194,7 +184,7 @@ func newProxy(t *testing.T, s *server) *redisproc.Proxy {
 // waitRequest waits until p has recorded a command with the given argument.
 func waitRequest(t *testing.T, p *redisproc.Proxy, key string) {
 	t.Helper()
-	eventually(t, "a command on "+key, func() bool {
+	poll.UntilWithBackoff(t, "a command on "+key, func() bool {
 		return slices.ContainsFunc(p.Recorded(), func(r redisproc.Request) bool { return r.Mentions(key) })
 	})
 }

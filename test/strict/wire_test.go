@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -42,7 +43,7 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	}
 	cfg.Fenced = true
 	c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
-	eventually(t, "a connection", func() bool { return c.connections(p.Addr()) > 0 })
+	poll.UntilWithBackoff(t, "a connection", func() bool { return c.connections(p.Addr()) > 0 })
 	step("handshake", nil)
 	plain, err := c.WithoutFencing().TryAcquire(ctx, "a")
 	step("acquire", err)
@@ -60,7 +61,7 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	_, err = c.TakeOver(ctx, "c", token)
 	step("take over", err)
 	if idle {
-		eventually(t, "a health check", func() bool { return len(p.Recorded()) > 0 })
+		poll.UntilWithBackoff(t, "a health check", func() bool { return len(p.Recorded()) > 0 })
 		_, err = c.Inspect(ctx, "a") // its commands follow those of the health check
 		step("idle, then inspect", err)
 	} else {

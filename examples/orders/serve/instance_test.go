@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
@@ -101,15 +102,6 @@ func query(t *testing.T, s session, statement string) (value string) {
 	return value
 }
 
-func waitUntil(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // An instance is a call of [Run] that ends with the test.
 type instance struct {
 	url    string
@@ -167,7 +159,7 @@ func startWithLocks(t *testing.T, n int, dsn, locks string, parts func(*Parts), 
 		}
 	}
 	for _, i := range all {
-		waitUntil(t, "the instance is listening", func() bool {
+		poll.Until(t, "the instance is listening", func() bool {
 			if len(ended) > 0 {
 				t.Fatalf("instance did not start: %v", <-ended)
 			}
@@ -206,7 +198,7 @@ func (i *instance) send(t *testing.T, method, path, key, body string) (int, stri
 func (i *instance) order(t *testing.T, key, body string) (response string) {
 	t.Helper()
 	var status int
-	waitUntil(t, "the order has a final response", func() bool {
+	poll.Until(t, "the order has a final response", func() bool {
 		status, response = i.send(t, "POST", "/orders", key, body)
 		return status != http.StatusAccepted && status != http.StatusServiceUnavailable
 	})

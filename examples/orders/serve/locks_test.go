@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -114,7 +115,7 @@ func testFailover(t *testing.T, url, prefix string, findMaster func() (*redispro
 		r := httptest.NewRequest("POST", "/orders/{a}?b={c}", nil)
 		return submit(guard(t, i.config.Submit, true, handle), r)
 	}
-	waitUntil(t, "both instances have a quorum", func() bool {
+	poll.Until(t, "both instances have a quorum", func() bool {
 		status[0] = click(all[0], func() {
 			status[1] = click(all[1], func() {})
 			keys = admin.Keys(t.Context(), prefix+"submit:*").Val()
@@ -129,7 +130,7 @@ func testFailover(t *testing.T, url, prefix string, findMaster func() (*redispro
 	if err := master.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(t, "the failover is counted", func() bool {
+	poll.Until(t, "the failover is counted", func() bool {
 		_, metrics := all[0].send(t, "GET", "/metrics", "", "")
 		return slices.ContainsFunc(strings.Split(metrics, "\n"), func(line string) bool {
 			return strings.Contains(line, `quorumlock_quarantine_cause="failover"`) && !strings.HasSuffix(line, " 0")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // A pooler reuses sessions, which may have cached that a table does not exist.
@@ -23,7 +24,7 @@ func TestSchemaSeesTablesCreatedWhileItWaits(t *testing.T) {
 		_, err := reused.ExecContext(t.Context(), shop.Statement("schema"))
 		second <- err
 	}()
-	waitUntil(t, "the second start is blocked", func() bool {
+	poll.Until(t, "the second start is blocked", func() bool {
 		return query(t, db, "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)") == "true"
 	})
 	if err := first.Commit(); err != nil {

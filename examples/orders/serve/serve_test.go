@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 const showTimeouts = `SELECT concat_ws(' ', current_setting('statement_timeout'), current_setting('lock_timeout'),
@@ -40,7 +41,7 @@ func TestShopWorksBehindPgBouncer(t *testing.T) {
 			}
 		}
 	}
-	waitUntil(t, "two orders are shipped and one is canceled", func() bool {
+	poll.Until(t, "two orders are shipped and one is canceled", func() bool {
 		return query(t, direct, `SELECT (SELECT count(*) FROM parcels) = 2 AND
 			(SELECT string_agg(status, ' ' ORDER BY order_id) FROM orders) = 'PAID PAID CANCELLED'`) == "true"
 	})
@@ -53,7 +54,7 @@ func TestShopWorksBehindPgBouncer(t *testing.T) {
 			t.Errorf("GET %s = %d %s, want 200 with %s", path, status, body, want)
 		}
 	}
-	waitUntil(t, "the invariants have been checked", func() bool {
+	poll.Until(t, "the invariants have been checked", func() bool {
 		_, metrics := all[0].send(t, "GET", "/metrics", "", "")
 		return strings.Contains(metrics, `orders_invariant_violations{invariant="stock_adrift"} 0`)
 	})
@@ -165,7 +166,7 @@ func TestRecordPoolKeepsIdleConnections(t *testing.T) {
 		for range 5 {
 			reads.Go(func() { i.config.Records.Get(t.Context(), someKey) })
 		}
-		waitUntil(t, "five sessions are blocked", func() bool {
+		poll.Until(t, "five sessions are blocked", func() bool {
 			pids = query(t, db, `SELECT coalesce(string_agg(pid::text, ' ' ORDER BY pid), '') FROM pg_locks
 				WHERE relation = 'idempotency_record'::regclass AND NOT granted`)
 			return len(strings.Fields(pids)) == 5

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
@@ -89,7 +90,7 @@ func (c *Cluster) start(ctx context.Context, o ClusterOptions) (err error) {
 			return err
 		}
 	}
-	return poll(ctx, func() error { return c.checkMembers(ctx) })
+	return poll.Retry(ctx, func() error { return c.checkMembers(ctx) })
 }
 
 // assignSlots divides the slots among the masters. It gives each member its own
@@ -116,7 +117,7 @@ func (c *Cluster) assignSlots(ctx context.Context) error {
 // meet makes each pair of members exchange their state without waiting for
 // gossip, and waits until all know each other.
 func (c *Cluster) meet(ctx context.Context) error {
-	return poll(ctx, func() error {
+	return poll.Retry(ctx, func() error {
 		for i, s := range c.members {
 			for _, peer := range c.members[:i] {
 				busPort := cmp.Or(peer.busPort, strconv.Itoa(peer.port+busPortOffset))
@@ -128,7 +129,7 @@ func (c *Cluster) meet(ctx context.Context) error {
 		// A handshake can time out on a busy machine, so start over eventually.
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		return poll(ctx, func() error {
+		return poll.Retry(ctx, func() error {
 			for _, s := range c.members {
 				v, err := c.view(ctx, s)
 				if err != nil {

@@ -12,14 +12,12 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
-const (
-	pollInterval = 25 * time.Millisecond
-
-	// surveyTimeout limits how long a paused server can delay a survey.
-	surveyTimeout = time.Second
-)
+// surveyTimeout limits how long a paused server can delay a survey.
+const surveyTimeout = time.Second
 
 // A group holds the state that SentinelGroup and Cluster have in common. It does
 // not change after start-up.
@@ -113,26 +111,6 @@ func addrs(servers []*Server) (list []string) {
 	return list
 }
 
-// poll calls check until it returns nil. If ctx is done first, the error wraps
-// ctx.Err and includes the reason for waiting.
-func poll(ctx context.Context, check func() error) error {
-	var reason error
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		if reason == nil || ctx.Err() == nil {
-			reason = err
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %v", ctx.Err(), reason)
-		case <-time.After(pollInterval):
-		}
-	}
-}
-
 // survey queries servers concurrently. It omits those that fail or time out.
 func survey[T any](ctx context.Context, servers []*Server, query func(context.Context, *Server) (T, error)) map[*Server]T {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
@@ -163,7 +141,7 @@ func waitSynced(ctx context.Context, master *Server, replicas []*Server) error {
 		return err
 	}
 	want, _ := strconv.ParseInt(before.info("master_repl_offset"), 10, 64)
-	return poll(ctx, func() error {
+	return poll.Retry(ctx, func() error {
 		for _, s := range replicas {
 			r, err := s.do(ctx, "INFO", "replication")
 			if err != nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 const (
@@ -95,7 +97,7 @@ func (g *SentinelGroup) start(ctx context.Context, o SentinelOptions) (err error
 	if err := g.introduce(ctx); err != nil {
 		return err
 	}
-	return poll(ctx, func() error { return g.checkSentinels(ctx) })
+	return poll.Retry(ctx, func() error { return g.checkSentinels(ctx) })
 }
 
 // sentinelID returns a run ID for the sentinel with index i.
@@ -182,7 +184,7 @@ func (g *SentinelGroup) Master(ctx context.Context) (*Server, error) {
 // old. Other members may not have been reconfigured yet.
 func (g *SentinelGroup) WaitNewMaster(ctx context.Context, old *Server) (*Server, error) {
 	var master *Server
-	err := poll(ctx, func() error {
+	err := poll.Retry(ctx, func() error {
 		votes := map[*Server]int{}
 		replies := survey(ctx, g.sentinels, func(ctx context.Context, s *Server) (reply, error) {
 			return s.do(ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", masterName)

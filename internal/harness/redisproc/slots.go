@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
@@ -86,7 +87,7 @@ func (c *Cluster) waitOwner(ctx context.Context, key string, servers []*Server, 
 		epoch string
 	}
 	var owner *Server
-	err := poll(ctx, func() error {
+	err := poll.Retry(ctx, func() error {
 		claims := map[claim]bool{}
 		for _, v := range survey(ctx, servers, c.view) {
 			owner = v.owner(keyname.Slot(key))

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // T is the subset of testing.TB that a [TestServer] uses.
@@ -102,7 +104,7 @@ func (s *TestServer) Follow(master *TestServer) {
 	s.Do("replicaof", "127.0.0.1", master.port)
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
-	err := poll(ctx, func() error {
+	err := poll.Retry(ctx, func() error {
 		if status := s.Info("replication", "master_link_status"); status != "up" {
 			return fmt.Errorf("link status is %q", status)
 		}

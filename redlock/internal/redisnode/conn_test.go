@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -154,7 +155,7 @@ func TestPromotedNodeStaysUpWhenItDropsReplicationHistory(t *testing.T) {
 	}
 	master.do(t, "config", "set", "repl-diskless-sync", "no")
 	s.do(t, "replicaof", host, port)
-	flighttest.Eventually(t, "replica is in sync", true, func() bool {
+	poll.Equal(t, "replica is in sync", true, func() bool {
 		return strings.Contains(fmt.Sprint(s.do(t, "info", "replication")), "master_link_status:up")
 	})
 	s.do(t, "replicaof", "no", "one")
@@ -163,7 +164,7 @@ func TestPromotedNodeStaysUpWhenItDropsReplicationHistory(t *testing.T) {
 		t.Fatal("the node does not report that it was promoted")
 	}
 	s.do(t, "config", "set", "repl-backlog-ttl", "1")
-	flighttest.Eventually(t, "node has its replication history", false, hasHistory)
+	poll.Equal(t, "node has its replication history", false, hasHistory)
 	if err := conn.Send(t.Context(), nil); err != nil {
 		t.Errorf("health check: %v", err)
 	}

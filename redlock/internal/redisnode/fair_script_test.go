@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
@@ -79,7 +80,7 @@ func (w *twin) step(d time.Duration) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
 	w.must(w.server.StepClock(d))
-	flighttest.Eventually(w.t, "the server's clock", w.now.UnixMilli(), func() int64 { return w.server.admin.Time(w.t.Context()).Val().UnixMilli() })
+	poll.Equal(w.t, "the server's clock", w.now.UnixMilli(), func() int64 { return w.server.admin.Time(w.t.Context()).Val().UnixMilli() })
 	w.compareKeys(fmt.Sprint("step ", d))
 }
 

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
@@ -69,7 +70,7 @@ func (h *host) point(ips ...string) { h.answerWith(func() ([]string, byte) { ret
 func (h *host) waitLookups(n int32) {
 	h.t.Helper()
 	n += h.lookups.Load()
-	eventually(h.t, "lookups", func() bool { return h.lookups.Load() >= n })
+	poll.Until(h.t, "lookups", func() bool { return h.lookups.Load() >= n })
 }
 
 // serve relays the connections to ip to s. Servers listen only on 127.0.0.1, so they
@@ -212,14 +213,5 @@ func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
 	}
 }

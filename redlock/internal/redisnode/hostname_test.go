@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockmode"
@@ -110,7 +111,7 @@ func startProcess(t *testing.T, n redlock.Node, cfg redlock.Config) *process {
 
 func (p *process) waitConnections(n int) {
 	p.t.Helper()
-	eventually(p.t, "a new connection", func() bool {
+	poll.Until(p.t, "a new connection", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.ups >= n
@@ -127,7 +128,7 @@ func (p *process) ended() []error {
 // are no more, and returns them.
 func (p *process) wantReports(n int) (reports []error) {
 	p.t.Helper()
-	eventually(p.t, "a report of the move", func() bool {
+	poll.Until(p.t, "a report of the move", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		reports = slices.Clone(p.stuck)
@@ -262,7 +263,7 @@ func TestClusterMasterIsFollowedByHostName(t *testing.T) {
 		servers = append(servers, s)
 	}
 	for _, s := range servers {
-		eventually(t, "the cluster", func() bool { return strings.Contains(s.Do("cluster", "info"), "cluster_state:ok") })
+		poll.Until(t, "the cluster", func() bool { return strings.Contains(s.Do("cluster", "info"), "cluster_state:ok") })
 	}
 	processes := []*process{
 		startProcess(t, parse(t, "redis+cluster://"+h.addr()), cfg),
@@ -318,9 +319,9 @@ func TestSubscriptionFollowsHostName(t *testing.T) {
 	t.Cleanup(waiter.Wait)
 	waiter.Go(func() { p.Acquire(t.Context(), "k") })
 	subscribed := func(s *redisproc.TestServer) bool { return s.Do("pubsub", "channels") != "[]" }
-	eventually(t, "a subscription", func() bool { return subscribed(old) })
+	poll.Until(t, "a subscription", func() bool { return subscribed(old) })
 	h.point(newIP)
-	eventually(t, "the subscription to move", func() bool { return subscribed(next) && !subscribed(old) })
+	poll.Until(t, "the subscription to move", func() bool { return subscribed(next) && !subscribed(old) })
 }
 
 func TestConnectionIsKeptUntilNewServerIsUsable(t *testing.T) {
@@ -521,7 +522,7 @@ func TestRotatingAnswersCostNoLease(t *testing.T) {
 			failures := stop()
 			if !test.identified { // nothing shows that the server is the same, and calls cannot be resent
 				p.waitConnections(2)
-				eventually(t, "an extension", func() bool { return lease.Extend(t.Context(), time.Hour) == nil })
+				poll.Until(t, "an extension", func() bool { return lease.Extend(t.Context(), time.Hour) == nil })
 				return
 			}
 			check(t, failures)
@@ -630,7 +631,7 @@ func TestReleaseThatFindsMoveHasNoEffect(t *testing.T) {
 	defer conn.Close()
 	h.point(newIP)
 	release := &node.Op{Kind: node.OpRelease, Key: "k", Token: "token"}
-	eventually(t, "the end of the connection", func() bool { return conn.Send(t.Context(), []*node.Op{release}) != nil })
+	poll.Until(t, "the end of the connection", func() bool { return conn.Send(t.Context(), []*node.Op{release}) != nil })
 	if !release.Reply.Nothing {
 		t.Errorf("got %+v, want a reply that says the release had no effect", release.Reply)
 	}
@@ -665,7 +666,7 @@ func TestFirstProcessToMoveStopsGrantsOfOldServer(t *testing.T) {
 
 func waitRetired(t *testing.T, s *redisproc.TestServer) {
 	t.Helper()
-	eventually(t, "the old marker to lose its TTL", func() bool { return s.Do("pttl", keyname.Marker) == "-1" })
+	poll.Until(t, "the old marker to lose its TTL", func() bool { return s.Do("pttl", keyname.Marker) == "-1" })
 }
 
 func TestMoveBackQuarantinesOldServer(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -366,7 +367,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 				}
 				s.do(t, "config", "set", "save", "3600 1")
 				s.do(t, "bgsave")
-				flighttest.Eventually(t, "the snapshot has failed", true, func() bool {
+				poll.Equal(t, "the snapshot has failed", true, func() bool {
 					info, _ := s.do(t, "info", "persistence").(string)
 					return strings.Contains(info, "rdb_last_bgsave_status:err")
 				})
@@ -388,13 +389,13 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 					<-ended
 					endless.Close()
 				})
-				flighttest.Eventually(t, "server is busy", true, func() bool {
+				poll.Equal(t, "server is busy", true, func() bool {
 					return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY")
 				})
 			},
 			end: func(t *testing.T, s *realServer) {
 				s.do(t, "script", "kill")
-				flighttest.Eventually(t, "PING after SCRIPT KILL", nil, func() error { return s.admin.Ping(context.Background()).Err() })
+				poll.Equal(t, "PING after SCRIPT KILL", nil, func() error { return s.admin.Ping(context.Background()).Err() })
 			},
 			want:    "BUSY",
 			extends: true,

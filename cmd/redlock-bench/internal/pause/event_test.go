@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -88,8 +89,8 @@ func (d *deployment) nodes(t testing.TB) []redlock.Node {
 // a fault.
 func (d *deployment) provision(ctx context.Context, t testing.TB) {
 	nodes := d.nodes(t)
-	eventually(ctx, t, func() error { return redlock.Init(ctx, nodes, d.strictConfig()) })
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error { return redlock.Init(ctx, nodes, d.strictConfig()) })
+	poll.NoError(ctx, t, func() error {
 		r, err := redlock.Audit(ctx, nodes, d.strictConfig())
 		if err == nil && r.Voters < len(nodes) {
 			return fmt.Errorf("%d of %d nodes vote", r.Voters, len(nodes))
@@ -101,7 +102,7 @@ func (d *deployment) provision(ctx context.Context, t testing.TB) {
 // checkRefused waits until Strict excludes the only node for a reason that does not pass.
 func (d *deployment) checkRefused(ctx context.Context, t testing.TB) {
 	nodes := d.nodes(t)
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		r, err := redlock.Audit(ctx, nodes, d.strictConfig())
 		if err == nil && (r.Nodes[0].Facts == nil || r.Nodes[0].Votes || r.Nodes[0].QuarantinedS > 0) {
 			return fmt.Errorf("the node is not refused: %+v", r.Nodes[0])
@@ -173,7 +174,7 @@ func upgradeCluster(ctx context.Context, t testing.TB, d *deployment) {
 		next = time.Now().Add(d.spacing)
 		old, err := d.cluster.Master(ctx, shard.Tag)
 		must(t, err)
-		eventually(ctx, t, func() error { return failOver(ctx, d.cluster, shard.Tag, old) })
+		poll.NoError(ctx, t, func() error { return failOver(ctx, d.cluster, shard.Tag, old) })
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 // interval is the time between two locks of a meter, and so the shortest possible pause.
@@ -86,7 +88,7 @@ func (m *meter) contend(ctx context.Context, holder lease) {
 
 // awaitGrant waits until a call that the first client began after since has succeeded.
 func (m *meter) awaitGrant(ctx context.Context, t testing.TB, since time.Time) {
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if !m.asked.After(since) {
@@ -98,7 +100,7 @@ func (m *meter) awaitGrant(ctx context.Context, t testing.TB, since time.Time) {
 
 // awaitRival waits until the rival has the key, or has been denied it after since.
 func (m *meter) awaitRival(ctx context.Context, t testing.TB, since time.Time) {
-	eventually(ctx, t, func() error {
+	poll.NoError(ctx, t, func() error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if !m.rivalWon && !m.denied.After(since) {
@@ -132,7 +134,7 @@ func measure(t testing.TB, e event, with times, libs []library) map[string]resul
 		for i, m := range meters {
 			m.rival = libs[i].open(t, d)
 			var holder lease
-			eventually(ctx, t, func() (err error) {
+			poll.NoError(ctx, t, func() (err error) {
 				holder, err = m.first.wait(ctx, m.heldKey())
 				return err
 			})
@@ -179,16 +181,6 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 	}
 	return ctx.Err() == nil
-}
-
-// eventually calls check until it returns nil, and fails the test if ctx is done first.
-func eventually(ctx context.Context, t testing.TB, check func() error) {
-	t.Helper()
-	for err := check(); err != nil; err = check() {
-		if !sleep(ctx, 25*time.Millisecond) {
-			t.Fatalf("%v: %v", ctx.Err(), err)
-		}
-	}
 }
 
 func must(t testing.TB, err error) {
