@@ -127,7 +127,7 @@ func (l *Locker) explainInterruption(e *AttemptError, now clock.Instant) {
 
 // explainWaitLimit makes e, the error of a call that limit has ended, wrap ErrHeld or
 // ErrNoQuorum. On entry, e describes the latest attempt, if any. That attempt can be old,
-// if short limits have interrupted all later ones, so the state at now takes precedence.
+// if short limits have interrupted all later ones, so an outage at now takes precedence.
 func (l *Locker) explainWaitLimit(e *AttemptError, limit waitLimitError, now clock.Instant) {
 	currentVotes, outage := l.nodeStatus(now)
 	stillHeldLocally := e.Local && l.queue.IsHeld(e.Key, now)

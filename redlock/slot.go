@@ -202,12 +202,14 @@ func (f *slotFinder) run(ctx context.Context) {
 // slots are scarce; wasScarce is that result for the previous batch.
 //
 // If slots were not scarce and the nodes reply in time, it tries for free slots without the
-// gate and without waiting. Slots are then scarce if it gets none. Otherwise it waits for the
-// gate and then for slots, and they are scarce unless it gets more than the calls need. Those
-// waits end early if ctx is done or the Locker is closed.
+// gate and without waiting. Slots are then scarce if it gets none.
+//
+// If slots were scarce or the nodes are slow, it waits for the gate and then for slots, which
+// are then scarce unless it gets more than the calls need. Those waits end early if ctx is
+// done or the Locker is closed.
 //
 // In every case, it releases the gate and the surplus slots. It recovers from a panic, as in
-// Config.Backoff, passes it to the first call that is left without a slot, and returns false.
+// Config.Backoff, and returns false. The first call left without a slot, if any, gets the panic.
 func (f *slotFinder) serveBatch(ctx context.Context, wasScarce bool) (scarce bool) {
 	l := &f.locker
 	var gate *Lease

@@ -29,14 +29,14 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 		}
 		return l.tryWithin(ctx, key, o.limit, o)
 	}
-	limit, shared, ok := l.beginTry(ctx, key, now, o.limit)
+	limit, failed, ok := l.beginTry(ctx, key, now, o.limit)
 	if !ok {
-		return shared
+		return failed
 	}
 	defer func() {
 		l.endTry(key, res, limit)
 		if res.err != nil {
-			res = res.orPrevious(shared.err)
+			res = res.orPrevious(failed.err)
 		}
 	}()
 	return l.tryWithin(ctx, key, limit, o)
@@ -66,21 +66,21 @@ func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration,
 // current time.
 //
 // If ok is true, the caller may query the nodes for up to limit, which is what remains of
-// total, and must then call endTry. shared is the failure of another goroutine's try during
-// the wait, if there was one.
+// total, and must then call endTry. failed is then what another goroutine's endTry has passed
+// on during the wait, if anything.
 //
-// If ok is false, limit is zero and the caller must fail with shared: this Locker holds the
+// If ok is false, limit is zero and failed is the caller's result: this Locker holds the
 // key, the wait timed out or was interrupted, or another goroutine's failure applies to this
 // call too. While time remains for another try, a failure does not apply if its try
 //   - began before this call, because the key may have been released since, or
 //   - timed out on a node, and was allowed less time than this call has left.
-func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, total time.Duration) (limit time.Duration, shared result, ok bool) {
+func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, total time.Duration) (limit time.Duration, failed result, ok bool) {
 	limit = total
 	var waitStart clock.Instant
 	for waits := 0; ; waits++ {
 		started, other := l.queue.Begin(key, now, false)
 		if started {
-			return limit, shared, true
+			return limit, failed, true
 		}
 		if other == nil {
 			return 0, heldLocallyResult(), false
@@ -95,14 +95,14 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		select {
 		case <-other.Done:
 		case <-timer.C():
-			if shared.err == nil {
-				shared = l.tryTimeoutResult(other)
+			if failed.err == nil {
+				failed = l.tryTimeoutResult(other)
 			}
-			return 0, shared, false
+			return 0, failed, false
 		case <-ctx.Done():
-			return 0, interruptedResult(contextError(ctx), shared.err), false
+			return 0, interruptedResult(contextError(ctx), failed.err), false
 		case <-l.closing:
-			return 0, interruptedResult(ErrClosed, shared.err), false
+			return 0, interruptedResult(ErrClosed, failed.err), false
 		}
 		now = l.clock.Now()
 		limit = total - now.Lower(waitStart)
@@ -114,9 +114,9 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		timedOutSooner := other.Timeout < limit && anySilent(failure.Votes)
 		failureApplies := !predatesCall && !timedOutSooner
 		latest := result{err: failure.clone()} // other callers receive failure too
-		shared = latest.orPrevious(shared.err)
+		failed = latest.orPrevious(failed.err)
 		if failureApplies || limit <= 0 {
-			return 0, shared, false
+			return 0, failed, false
 		}
 	}
 }

@@ -30,7 +30,8 @@ import (
 //     and 7 could not resend one of its operations. Bound: maxCutOffs (2) repeats, within
 //     the time of 4.
 //  6. Round.retryAbsent, in package round, submits an operation again to the lanes that
-//     rejected it, if the other nodes yield no quorum. Bound: once, within the round's timeout.
+//     rejected it, if the other nodes yield no quorum within half of the round's timeout.
+//     Releases and stamps are exempt. Bound: once, within that timeout.
 //  7. Lane.resend, in package lane, sends the operations that a failed connection left
 //     unanswered on the next one, if a second copy is safe. Bound: once for each operation.
 //  8. redisConn.sendFlight, in package redisnode, resends operations in another encoding
@@ -50,14 +51,18 @@ import (
 //     server for the master at most once. Bound: Close.
 //   - Lane.handleCleanupReply repeats a release whose effect is uncertain. Bound: Close, or
 //     until the key is known to be deleted or expired.
-//   - Lease.renew repeats a failed renewal of the job's lock. Bound: the end of the lease.
+//   - Lease.renew repeats a failed renewal of the job's lock. Between two renewals,
+//     extension.repeatRestores repeats denied restores. Bound: the end of the lease, or MaxHold.
 //
-// The retries of go-redis are disabled, and job.recordSuccess retries only for Ensure.
+// An attempt to connect is also repeated once if the process was frozen during it, and an
+// extension once if its findings are inconclusive. go-redis retries no lock operation, and
+// job.recordSuccess retries only for Ensure.
 // jobcall.Retries repeats nothing: it makes the calls of 1 count as one tick.
 
 // A tryFunc makes one attempt to run a job. wait is ctx with the Locker's wait limit, which
 // must not end the attempt once a quorum has replied: other hosts may by then have left the
-// job to this one.
+// job to this one. A failure before the job starts must be one for which [redlock.Ran] is
+// false. A bare context error would be taken for the job's own.
 type tryFunc func(ctx, wait context.Context) error
 
 // tryThroughOutages repeats try for as long as it fails because of the nodes. It calls try at

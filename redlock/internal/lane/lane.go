@@ -58,7 +58,7 @@ type Lane struct {
 
 	mu            sync.Mutex    // guards the fields up to abandoned, and all calls and grants
 	minTimeout    time.Duration // shortest node timeout of any caller
-	cannotKill    bool          // old connections cannot be killed, so their calls are not resent
+	cannotKill    bool          // old connections cannot be killed, so only calls that may run twice are resent
 	queue         []*Call
 	withdrawn     int            // number of withdrawn calls still in queue
 	backlog       map[string]int // for each key, the exclusive acquires that did not fit in the last flight
@@ -135,11 +135,11 @@ type Config struct {
 //
 // Config.Stall limits the queuing, without a change of state; see rejectReason. In
 // reconnecting, retryRequested and retrying, calls are rejected once Lane.since is older
-// than that. In every state, they are rejected while a flight is older than that. Such a
-// rejection also fails all queued calls, as does every transition to down. A rejected or
+// than that. In every state, they are rejected while a flight is older than that. Submit
+// then also fails all queued calls, as does every transition to down. A rejected or
 // failed release becomes a cleanup release if the node may have its key. In retryRequested
 // and retrying, Standing reports the node as down although calls are queued. In any state,
-// Submit may drop a release that is unnecessary.
+// Submit may drop a release that is unnecessary, or that of a waiter if the key has a backlog.
 //
 // A lane starts in connecting, and never returns to it. These are all the transitions,
 // by the function that makes them while holding Lane.mu:

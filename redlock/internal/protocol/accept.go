@@ -82,7 +82,8 @@ func (e *Electorate) newWatch(r markerReading) markerWatch {
 }
 
 // acceptFirstMarker handles the client's first contact with n. The quarantine runs from
-// the writing of the marker, so it may be over already. e.mu must be held.
+// the writing of the marker, so it may be over already. If the node's clock is ahead, it
+// runs from now instead. e.mu must be held.
 func (e *Electorate) acceptFirstMarker(n *member, r markerReading, replaced node.Marker) {
 	n.marker = e.newWatch(r)
 	p := r.peer

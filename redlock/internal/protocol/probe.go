@@ -22,7 +22,8 @@ const (
 	// clockTolerance is the largest step of a node's clock that is ignored.
 	clockTolerance = 100 * time.Millisecond
 	// firstClockTolerance is how far a node's clock may be ahead of the client's on
-	// first contact, when there is no earlier reading to compare with.
+	// first contact, when there is no earlier reading to compare with. canCountAge
+	// applies it too, in both directions.
 	firstClockTolerance = time.Second
 	// uptimeTolerance covers the resolution of two uptimes.
 	uptimeTolerance = 2 * time.Second

@@ -67,7 +67,7 @@ func (r *Round) needAbsent() (accepting []int) {
 		r.mu.Lock()
 		absent := r.records[i].absent
 		r.records[i].absent = false
-		r.mu.Unlock() // a lane's mutex comes first
+		r.mu.Unlock() // never call a lane while holding r.mu
 		if absent && l.Need() {
 			accepting = append(accepting, i)
 		}

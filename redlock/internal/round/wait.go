@@ -63,7 +63,8 @@ func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
 func (r *Round) hasUnawaitedSplit() bool { return r.goal == HeldOrSplit && r.IsSplit() }
 
 // nextRoundNeedsAbsent reports whether the absent nodes are needed for a retry of a round
-// that has finished with the given outcome.
+// that has finished with the given outcome. They are if too few nodes have voted. After a
+// refusal, they are only if a late reply has split the vote, too late for awaitSplit.
 func (r *Round) nextRoundNeedsAbsent(outcome quorum.Outcome) bool {
 	if outcome == quorum.Refused {
 		return r.hasUnawaitedSplit()
@@ -74,7 +75,7 @@ func (r *Round) nextRoundNeedsAbsent(outcome quorum.Outcome) bool {
 // awaitFirst waits for the first node of a staged round, and returns its vote, which is
 // Pending if it has not replied. If that node grants, or is Pending without
 // [Spec.NeedsFirst], awaitFirst sends the round to the other nodes and extends r.timeout by
-// the time spent. Otherwise it skips them, so that they count as Unsent.
+// the time spent, even if ctx is done. Otherwise it skips them, so that they count as Unsent.
 func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	clock, first := r.nodes.clock, int(r.first)
 	answered := make(chan struct{})
@@ -207,7 +208,7 @@ func (r *Round) finish() (quorum.Outcome, []Vote) {
 	r.mu.Lock()
 	needsDeferredVotes := r.deferred > 0 && r.ballot.Outcome() == quorum.Open
 	if !r.reachedGoal() || needsDeferredVotes {
-		r.mu.Unlock() // a lane's mutex comes first
+		r.mu.Unlock() // never call a lane while holding r.mu
 		r.countMissingVotes()
 		r.mu.Lock()
 	}
