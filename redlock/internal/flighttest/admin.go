@@ -54,23 +54,6 @@ func Keys(t testing.TB, admin *redis.Client, db int) []string {
 	return keys
 }
 
-// Eventually polls report until it returns want, and fails the test on timeout.
-func Eventually[T comparable](t testing.TB, what string, want T, report func() T) {
-	t.Helper()
-	deadline := time.Now().Add(HangTimeout)
-	for {
-		got := report()
-		if got == want {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("%s: got %v, want %v", what, got, want)
-			return
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // ACL rules for the user that a Locker connects as.
 var (
 	// ACLRequired is always required.

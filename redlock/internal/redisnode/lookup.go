@@ -15,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -102,7 +103,7 @@ func (c *redisConn) isStandalone() bool { return c.peer.RunID != "" && c.peer.Cl
 func (c *redisConn) readSlotMap(ctx context.Context, addr string, resolve func(addr, replied string) string) (master string, _ memberList) {
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
 	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
-	members, own := memberList{}, keySlot(c.keys.slotKey())
+	members, own := memberList{}, keyname.Slot(c.keys.slotKey())
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
 			members[resolve(member.Addr, addr)] = member.ID

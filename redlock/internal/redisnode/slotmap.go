@@ -103,6 +103,3 @@ func (m *slotMap) earlierMaster(key string) *redis.Options {
 	}
 	return cached.Options()
 }
-
-// keySlot returns the cluster slot of key.
-func keySlot(key string) int { return keyname.Slot(key) }
