@@ -17,6 +17,7 @@ import (
 // After a write, Conn.Read makes a system call that fails because the reply has not
 // arrived yet. Conn also tells the scheduler that each call may block, so the runtime
 // often moves the processor to another thread, although these calls never wait.
+// docs/performance.md has the measured gain.
 type rawSocket struct {
 	conn net.Conn
 	raw  syscall.RawConn
@@ -138,6 +139,9 @@ func sendOrReceive(call, fd uintptr, b []byte) (int, error) {
 	case raceEnabled:
 		return syscall.Read(int(fd), b)
 	}
+	// Packages syscall and unix have no wrapper for these calls that bypasses the scheduler.
+	// Converting the pointer within the call is pattern 4 of unsafe.Pointer: it keeps b alive
+	// and in place. The kernel touches at most len(b) bytes, and only during the call.
 	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
 	if errno != 0 {
 		return 0, errno
