@@ -422,7 +422,7 @@ func laneBacklog(l *lane.Lane) (queued, due, open int) {
 	laneMutex(l).Lock()
 	defer laneMutex(l).Unlock()
 	v := reflect.ValueOf(l).Elem()
-	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("underway").Int()) + v.FieldByName("unanswered").Len()
+	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("callsInFlight").Int()) + v.FieldByName("unanswered").Len()
 }
 
 // laneOf returns the lane of node i, which package round hides.
