@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -86,6 +87,22 @@ func TestEveryCommandAcceptsOneMode(t *testing.T) {
 			}
 		}
 		inProcess.Check(t, cli.ExitUsage, "-best-effort and -strict cannot be combined", with("-strict -best-effort")...)
+	}
+}
+
+// An example without a mode fails on Sentinel and Cluster, and one with -strict but without
+// -wait fails on first use.
+func TestHelpExamplesChooseMode(t *testing.T) {
+	examples := regexp.MustCompile(`(?m)^  redlock exec .*`).FindAllString(help("help"), -1)
+	if len(examples) == 0 {
+		t.Fatal("the help has no example of exec")
+	}
+	for _, example := range examples {
+		waitsStrictly := strings.Contains(example, " -strict -wait ")
+		hasOwnPrefix := strings.Contains(example, " -best-effort -prefix ")
+		if !waitsStrictly && !hasOwnPrefix {
+			t.Errorf("want -strict with -wait, or -best-effort with its own prefix: %s", example)
+		}
 	}
 }
 
