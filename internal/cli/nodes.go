@@ -18,7 +18,7 @@ const (
 	KindEmbedded = "embedded" // servers inside this process
 	KindSpawn    = "spawn"    // child processes
 	KindRemote   = "remote"   // existing servers, given by address
-	KindCompose  = "compose"  // Docker Compose containers; drills only
+	KindCompose  = "compose"  // Docker Compose containers
 )
 
 // MaxNodes is the largest number of nodes that a Locker accepts.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -203,17 +202,4 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	r.addFaults(t.acts, run.Holds, s, end)
 	render(text, "outcome", r.Outcome)
 	return run, nil
-}
-
-// parseDrillNodes parses the -nodes flag of a drill. It accepts only spawned
-// and Compose nodes, which are safe to inject faults into.
-func parseDrillNodes(text string) (cli.NodeSet, error) {
-	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
-	if kind == cli.KindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
-		return cli.NodeSet{Kind: cli.KindCompose, Count: nodes.ComposeNodes, Project: project}, nil
-	}
-	if set, err := cli.ParseNodes(text); err == nil && set.Kind == cli.KindSpawn {
-		return set, nil
-	}
-	return cli.NodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill cannot inject faults into other nodes", cli.MaxNodes)
 }

@@ -35,6 +35,12 @@ func TestParseRunAcceptsValidFlags(t *testing.T) {
 		{"-json -", func(s *settings) { s.json = "-" }},
 		{"-history x", func(s *settings) { s.history = "x" }},
 		{"-nodes spawn:3", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindSpawn, Count: 3} }},
+		{"-nodes compose", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindCompose, Count: 5} }},
+		{"-nodes compose:mine", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindCompose, Count: 5, Project: "mine"} }},
+		{"-nodes redis://h -nodes compose", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindCompose, Count: 5} }},
+		{"-nodes compose -nodes h:1", func(s *settings) {
+			s.nodes = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h:1"}}
+		}},
 		{"-c 1 -keys 2 -seed 3", func(s *settings) { s.workers, s.keys, s.seed = 1, 2, 3 }},
 	} {
 		want := defaults
@@ -71,6 +77,8 @@ func TestParseRunExplainsInvalidFlags(t *testing.T) {
 		"-nodes embedded:":                    `flag -nodes: "embedded:": want embedded:N with N from 1 to 15`,
 		"-nodes spawn:16":                     `flag -nodes: "spawn:16": want spawn:N with N from 1 to 15`,
 		"-nodes spawn:x":                      `flag -nodes: "spawn:x": want spawn:N with N from 1 to 15`,
+		"-nodes compose:":                     `flag -nodes: want compose or compose:PROJECT`,
+		"-nodes compose:mine,h:1":             `flag -nodes: compose:PROJECT cannot be combined with addresses`,
 		"-nodes localhost":                    `flag -nodes: want embedded:N, spawn:N, or URLs`,
 		"-nodes http://h":                     `flag -nodes: want embedded:N, spawn:N, or URLs`,
 		"-nodes redis://h/x":                  `flag -nodes: URL 1 of 1 is invalid: want redis://user:password@host:port/db`,
@@ -111,6 +119,7 @@ func TestParseRunErrorsOmitPasswords(t *testing.T) {
 		"redis://h:1/hunter2@h",
 		"user:hunter2@h",
 		"hunter2",
+		"compose:hunter2@h",
 		"http://user:hunter2@h",
 		"unix://user:hunter2@",
 		"redis://user:12#hunter2@h",

@@ -40,11 +40,11 @@ func parseRun(args []string) (settings, error) {
 	if !given["nodes"] {
 		*nodes = []string{"embedded:5"}
 	}
-	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
+	if s.nodes, err = parseRunNodes(*nodes); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	if s.nodes.Kind == cli.KindRemote && len(s.rtt) > 0 {
-		return s, errors.New("flag -rtt: cannot add delay to remote servers: use -nodes embedded:N or spawn:N")
+		return s, errors.New("flag -rtt: cannot add delay to remote servers: use -nodes embedded:N, spawn:N or compose")
 	}
 	if err := s.nodes.CheckFailover(s.strict, s.bestEffort); err != nil {
 		return s, err
