@@ -84,7 +84,9 @@ func normalize(text string) (string, error) {
 		return "", errors.New("empty address")
 	case text[0] == '"' || text[0] == '\'' || text[0] == '`':
 		return "", errors.New("unexpected quotation mark: remove the quotes, or write the whole list as a JSON array")
-	case name == "embedded" || name == "spawn" || name == "compose":
+	case name == "compose":
+		return "", errors.New(`"compose" is a node set of redlock-bench run and drill, not an address: for a host with that name, add redis://`)
+	case name == "embedded" || name == "spawn":
 		return "", fmt.Errorf("%q is a redlock-bench node set, not an address: for a host with that name, add redis://", name)
 	case hostPort.MatchString(text):
 		return (&url.URL{Scheme: "redis", Host: text}).String(), nil

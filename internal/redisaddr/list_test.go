@@ -36,6 +36,7 @@ func TestParseNamesCause(t *testing.T) {
 		"secret":                               "scheme",
 		"http://:secret@a":                     "scheme",
 		`"redis://:secret@a"`:                  "quotation mark",
+		"compose":                              "run and drill",
 		"a:1,spawn:3":                          "node set",
 		"a:65536":                              "invalid port",
 		"redis://:secret@a:x":                  "invalid port",
