@@ -42,12 +42,16 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
-	page := strings.Join(slices.Concat(lines(t, "../docs/jobs.md"), lines(t, "../docs/servers.md"), lines(t, "../docs/http.md")), "\n")
+	var page string
+	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md"} {
+		page += strings.Join(lines(t, "../"+name), "\n")
+	}
 	for name, file := range map[string]string{
 		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
 		"doOnBoth": "test/failover/migration_test.go",
 		"routes":   "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
+		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 	} {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {

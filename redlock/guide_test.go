@@ -2,9 +2,7 @@ package redlock
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -62,13 +60,7 @@ func TestProductionGuideService(t *testing.T) {
 		"Strict: true", "Strict: strict, BestEffort: !strict",
 		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
 	).Replace(program)
-	binary := filepath.Join(t.TempDir(), "service")
-	if err := os.WriteFile(binary+".go", []byte(program), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("go", "build", "-o", binary, binary+".go").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	binary := buildProgram(t, program)
 	for _, test := range []struct {
 		name, mode, password string
 		setUp                []any // a command for the server
