@@ -92,8 +92,12 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 			case e.NoEffect: // for example, a rate-limited request
 				at = min(at, slog.LevelInfo)
 			}
-			write(e.Context, log, at, "run", e.Err, slog.String("operation", e.Operation), slog.String("key", e.Key),
-				slog.Int64("attempt", e.Attempt), slog.Bool("stored", e.Stored), slog.Duration("took", e.Elapsed))
+			about := []slog.Attr{slog.String("operation", e.Operation), slog.String("key", e.Key), slog.Int64("attempt", e.Attempt)}
+			// A failure is never replayed, which stored=true would suggest.
+			if e.Err == nil || !e.Stored {
+				about = append(about, slog.Bool("stored", e.Stored))
+			}
+			write(e.Context, log, at, "run", e.Err, append(about, slog.Duration("took", e.Elapsed))...)
 		},
 		Reconciled: func(e idempotency.ReconcileEvent) {
 			at := max(level(e.Err), slog.LevelInfo)

@@ -120,7 +120,9 @@ func TestEventLevelsAndAttributes(t *testing.T) {
 		{func() { records.Claimed(idempotency.ClaimEvent{Outcome: idempotency.Takeover, Context: ctx}) }, "level=WARN msg=claim"},
 		{func() { records.Claimed(idempotency.ClaimEvent{Outcome: idempotency.Mismatch, Context: ctx}) }, "level=INFO msg=claim"},
 		{func() { records.Claimed(idempotency.ClaimEvent{Err: idempotency.ErrStoreUnavailable, Context: ctx}) }, "level=WARN msg=claim"},
-		{func() { records.Ran(idempotency.RunEvent{Stored: true, Context: ctx}) }, "level=DEBUG msg=run"},
+		{func() { records.Ran(idempotency.RunEvent{Stored: true, Context: ctx}) }, `level=DEBUG msg=run operation="" key="" attempt=0 stored=true took=0s`},
+		{func() { records.Ran(idempotency.RunEvent{Err: errors.New("failed"), Stored: true, Context: ctx}) }, `level=WARN msg=run operation="" key="" attempt=0 took=0s`},
+		{func() { records.Ran(idempotency.RunEvent{Err: errors.New("failed"), Context: ctx}) }, `level=WARN msg=run operation="" key="" attempt=0 stored=false took=0s`},
 		{func() {
 			records.Ran(idempotency.RunEvent{Err: errors.New("answered 429"), NoEffect: true, Stored: true, Context: ctx})
 		}, "level=INFO msg=run"},
