@@ -16,7 +16,7 @@ type (
 )
 
 // errRouterSilence is stored as the reason for an unknown outcome, so it must be short.
-const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers")
+const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")
 
 // writesErrorsLate reports whether w belongs to Echo or Gin. Like http.ResponseController, it looks
 // through wrappers, such as that of Echo 5's Gzip.

@@ -36,7 +36,7 @@ func TestErrorWrittenAfterMiddlewareReachesClient(t *testing.T) {
 	}{
 		"silence":                  {plain, silence, 402, 200, ""},
 		"silence on Echo":          {echo, silence, 402, 409, "examples/routers"},
-		"silence on Gin":           {gin, silence, 402, 409, "examples/routers"},
+		"silence on Gin":           {gin, silence, 402, 409, "examples/routers, before your error middleware"},
 		"panic on Echo":            {echo, panics, 402, 409, "panicked"},
 		"response, panic":          {plain, writeAndPanic, 402, 409, "panicked"},
 		"response, panic, on Echo": {echo, writeAndPanic, 500, 409, "panicked"},
