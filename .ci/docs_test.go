@@ -43,7 +43,7 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
-	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md"} {
+	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md", "examples/routers/README.md"} {
 		page += strings.Join(lines(t, "../"+name), "\n")
 	}
 	for name, file := range map[string]string{
@@ -52,6 +52,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"routes":   "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
+		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
 	} {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
@@ -223,6 +224,7 @@ var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
 	"fnv": "hash/fnv", "sha256": "crypto/sha256", "strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
+	"gin":         "github.com/gin-gonic/gin",
 	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",
 	"redis":       "github.com/redis/go-redis/v9",

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"log"
 	"net/http"
 	"os"
 	"regexp"
@@ -53,6 +54,7 @@ func ordersHandler(ctx context.Context, db *sql.DB, user func(*http.Request) str
 	return once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, err := pgstore.Tx(r.Context()).ExecContext(r.Context(), "INSERT INTO purchase (customer) VALUES ($1)", user(r))
 		if err != nil {
+			log.Print(err)
 			http.Error(w, "try again", http.StatusInternalServerError) // rolls back
 			return
 		}
