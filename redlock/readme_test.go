@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -128,6 +129,7 @@ func TestREADMEProgramOnThreeMasters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	clitest.RequireStrict(t)
 	t.Parallel()
 	page, err := os.ReadFile("../README.md")
 	if err != nil {
