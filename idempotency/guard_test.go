@@ -167,12 +167,19 @@ func TestCanceledCallDoesNotClaim(t *testing.T) {
 	}
 }
 
+// countBubbleGoroutines returns the number of goroutines in synctest bubbles. Unlike
+// runtime.NumGoroutine, it omits one that has exited but is still being torn down.
+func countBubbleGoroutines() int {
+	buf := make([]byte, 1<<20)
+	return strings.Count(string(buf[:runtime.Stack(buf, true)]), ", synctest bubble ")
+}
+
 func TestDoLeavesNoGoroutine(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{ExecTimeout: time.Minute})
 		var c counter
-		before := runtime.NumGoroutine()
+		before := countBubbleGoroutines()
 		for name, fn := range map[string]idempotency.Func{
 			"succeeds":  c.answering("o1001", time.Second),
 			"fails":     c.failing(errors.New("500")),
@@ -184,7 +191,7 @@ func TestDoLeavesNoGoroutine(t *testing.T) {
 			for range 2 { // the second call is a retry
 				g.Do(t.Context(), r, fn)
 				synctest.Wait()
-				if n := runtime.NumGoroutine(); n > before {
+				if n := countBubbleGoroutines(); n > before {
 					t.Errorf("%s: got %d goroutines, want %d", name, n, before)
 				}
 			}
