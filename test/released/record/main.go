@@ -48,10 +48,10 @@ func record(ctx context.Context, dir string) error {
 			return fmt.Errorf("%s: %w", kind, err)
 		}
 	}
-	if err := recordRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
+	if err := recordRedis(ctx, filepath.Join(dir, "records.redis"), populateRedis); err != nil {
 		return fmt.Errorf("records in Redis: %w", err)
 	}
-	if err := recordPostgres(ctx, filepath.Join(dir, "records.sql")); err != nil {
+	if err := recordPostgres(ctx, filepath.Join(dir, "records.sql"), populatePostgres); err != nil {
 		return fmt.Errorf("records in PostgreSQL: %w", err)
 	}
 	return nil
@@ -110,14 +110,19 @@ func saveLeases(leases map[string]*redlock.Lease, file string) error {
 		}
 		saved[key] = scene.Lease{Token: string(lease.Token()), Fence: int64(lease.Fence()), HandOver: token}
 	}
-	data, err := json.MarshalIndent(saved, "", "\t")
+	return saveJSON(saved, file)
+}
+
+func saveJSON(v any, file string) error {
+	data, err := json.MarshalIndent(v, "", "\t")
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(file, append(data, '\n'), 0o644)
 }
 
-func recordRedis(ctx context.Context, file string) error {
+// recordRedis calls store on a new server, and saves its keys to file.
+func recordRedis(ctx context.Context, file string, store func(context.Context, *redis.Client) error) error {
 	server, err := redisproc.Start(ctx, redisproc.Options{})
 	if err != nil {
 		return err
@@ -125,13 +130,20 @@ func recordRedis(ctx context.Context, file string) error {
 	defer server.Close()
 	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer client.Close()
+	if err := store(ctx, client); err != nil {
+		return err
+	}
+	return scene.Save(ctx, client, file)
+}
+
+// populateRedis stores idempotency records and a fenced resource.
+func populateRedis(ctx context.Context, client *redis.Client) error {
 	run := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
 		return client.Eval(ctx, script, keys, args...).Result()
 	})
 	return errors.Join(
 		populateStore(ctx, redisstore.New(client, redisstore.Config{})),
 		run.Claim(ctx, "fence:stock:42", scene.Fence),
-		scene.Save(ctx, client, file),
 	)
 }
 

@@ -17,7 +17,18 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-func recordPostgres(ctx context.Context, file string) error {
+// recordPostgres calls store on a new database, and dumps it to file.
+func recordPostgres(ctx context.Context, file string, store func(context.Context, *sql.DB) error) error {
+	return withPostgres(ctx, func(db *sql.DB, dsn string) error {
+		if err := store(ctx, db); err != nil {
+			return err
+		}
+		return dumpDatabase(ctx, dsn, file)
+	})
+}
+
+// withPostgres starts a server, calls f with its database, and stops it.
+func withPostgres(ctx context.Context, f func(db *sql.DB, dsn string) error) error {
 	server, err := pgproc.Start(ctx)
 	if err != nil {
 		return err
@@ -28,6 +39,11 @@ func recordPostgres(ctx context.Context, file string) error {
 		return err
 	}
 	defer db.Close()
+	return f(db, server.DSN("postgres"))
+}
+
+// populatePostgres stores idempotency records and fenced resources.
+func populatePostgres(ctx context.Context, db *sql.DB) error {
 	store, err := pgstore.New(db, pgstore.Config{})
 	if err != nil {
 		return err
@@ -42,20 +58,20 @@ func recordPostgres(ctx context.Context, file string) error {
 		return err
 	}
 	row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
-	if err := errors.Join(
+	return errors.Join(
 		fence.Table("").Claim(ctx, tx, "stock:42", scene.Fence),
 		row.Update(ctx, tx, scene.Fence, "available = available - 1", "available >= 1"),
 		tx.Commit(),
 		populateStore(ctx, store),
-	); err != nil {
-		return err
-	}
+	)
+}
 
+func dumpDatabase(ctx context.Context, dsn, file string) error {
 	programs, err := pgproc.Find()
 	if err != nil {
 		return err
 	}
-	text, err := exec.CommandContext(ctx, filepath.Join(programs, "pg_dump"), "--inserts", "--no-owner", server.DSN("postgres")).Output()
+	text, err := exec.CommandContext(ctx, filepath.Join(programs, "pg_dump"), "--inserts", "--no-owner", dsn).Output()
 	if err != nil {
 		return err
 	}
