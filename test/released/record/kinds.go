@@ -24,6 +24,15 @@ var kinds = map[string]func(context.Context, *recording) error{
 	"shards":      storeBracedKeys,
 }
 
+// guardKinds maps each fixture that format 5 adds to the function that writes it.
+var guardKinds = map[string]func(ctx context.Context, file string) error{
+	"tx.sql":        recordTx,
+	"tx-sealed.sql": recordSealedTx,
+	"advisory.json": recordAdvisoryLock,
+	"keyless.sql":   recordKeylessPostgres,
+	"keyless.redis": recordKeylessRedis,
+}
+
 func storeMarker(ctx context.Context, r *recording) error {
 	nodes, err := redlock.ParseNodes(r.urls...)
 	if err != nil {

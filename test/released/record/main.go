@@ -54,6 +54,11 @@ func record(ctx context.Context, dir string) error {
 	if err := recordPostgres(ctx, filepath.Join(dir, "records.sql"), populatePostgres); err != nil {
 		return fmt.Errorf("records in PostgreSQL: %w", err)
 	}
+	for name, write := range guardKinds {
+		if err := write(ctx, filepath.Join(dir, name)); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
 	return nil
 }
 
@@ -154,10 +159,8 @@ func populateStore(ctx context.Context, store idempotency.Store) error {
 	if err != nil {
 		return err
 	}
-	for _, r := range scene.Requests {
-		if resp := r.Send(shop, r.Body); resp.Code != 201 {
-			return fmt.Errorf("%s: %d %s", r.Name, resp.Code, resp.Body)
-		}
+	if err := sendRequests(shop, 201, scene.Requests...); err != nil {
+		return err
 	}
 	return scene.Leave(ctx, store)
 }

@@ -46,13 +46,17 @@ const Print = "v1:0123456789abcdef"
 // Guard returns the application's guard, which encrypts responses with a fixed
 // key. The reconciler may be nil.
 func Guard(store idempotency.Store, reconciler idempotency.Reconciler) (*idempotency.Guard, error) {
-	seal, err := idempotency.NewSeal(idempotency.SealKey{ID: "k1", Key: []byte("0123456789abcdef0123456789abcdef")})
+	seal, err := newSeal()
 	if err != nil {
 		return nil, err
 	}
 	return idempotency.New(store, idempotency.Config{
 		Retention: Life, UnknownRetry: time.Millisecond, Reconciler: reconciler, Seal: seal, Holder: "a program",
 	})
+}
+
+func newSeal() (*idempotency.Seal, error) {
+	return idempotency.NewSeal(idempotency.SealKey{ID: "k1", Key: []byte("0123456789abcdef0123456789abcdef")})
 }
 
 // Leave creates a record in store for each of the states "done", "tombstone",
