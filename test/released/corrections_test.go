@@ -51,6 +51,7 @@ var corrections = map[string][]correction{
 		{"redlock/reconnect_server_test.go", "flighttest.Eventually(", "poll.Equal(", "the helper is in package poll"},
 		{"redlock/reconnect_server_test.go", "import (", `import ("` + library + `/internal/harness/poll"`, "the helper is in package poll"},
 	}),
+	"e7b91fc": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

@@ -192,6 +192,11 @@ func testAdminStatuses(t *testing.T, r executable) {
 	r.on(startNodes(t, 3, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"}, durable...)...)...).check(t, 1, doctor)
 	all.check(t, 2, "doctor -ttl 1h")
 	majority.check(t, 3, doctor)
+	// Unlike other warnings, the one about a Cluster of one shard leaves the status at 0.
+	oneShard := r.on("redis://" + startCluster(t))
+	if got := oneShard.check(t, 0, "doctor -best-effort -max-ttl 1m -ttl 1m -node-timeout 15s -json -"); !strings.Contains(got, `"warning"`) {
+		t.Errorf("doctor did not warn of a Cluster of one shard:\n%s", got)
+	}
 
 	majority.check(t, 3, "init -max-ttl 1h")
 	all.check(t, 0, "init -max-ttl 1h")

@@ -22,6 +22,8 @@ type Release struct {
 	// Format 3 adds markers, reader lists, queues, semaphore slots and holds.
 	// Format 4 adds job records, shard tags, and the names of counters and queues
 	// for keys with unusual braces.
+	// Format 5 adds the records and the advisory lock of the transactional guard,
+	// and the records of requests without a key.
 	Format int
 
 	// Modules lists the directories of the modules whose black-box tests must pass.
@@ -35,6 +37,7 @@ var Releases = []Release{
 	{Commit: "6289bcbc4438bdbc96be33ccdeb7735dafb7975b", Format: 3, Modules: []string{".", "telemetry"}},
 	{Commit: "0b65cc1e9b5dc511ebb0ce53f7c2f61fee5aeef1", Format: 4, Modules: []string{".", "telemetry"}},
 	{Commit: "e1480684fffe86e3295269212568f0acb29d6ebc", Format: 4, Modules: []string{".", "telemetry"}},
+	{Commit: "e7b91fc81847905e4cc271848d8f4314e1cfbc36", Format: 5, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.

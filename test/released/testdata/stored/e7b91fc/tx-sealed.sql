@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', 'NNOEIPBQJLS5KDDCWUCNR2ZZHG', '2026-12-31 13:09:08.685476+00', 1, '2026-12-31 13:09:08.683701+00', NULL, 'a program', '', '\x73026b31a0647487cfb3374d73183913920d94035a217741c324bcc1a612a79509c25e8137af9ed4563ab5fe9c69a9f95ba6d88f23744e201b2d0290a529e24adff8bff54d88ddb524dcf13c94169b63d7', '2027-01-01 13:09:09.683701+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'SKO7UYYY5EFKT2O4XPJ5FGIIJQ', '2026-12-31 13:09:08.690201+00', 1, '2026-12-31 13:09:08.688879+00', NULL, 'a program', '', '\x73026b31056df9a2cbce5dd659d61a578388bf0d15678f98514724a81e777afca7d5c6055987c6c5100faddc86a102110676c1d4c3049d2ebe972907bd6ddfd66b8ffc61f5caa86dcc6953c691b8ba9da7', '2027-01-01 13:09:09.688879+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'KZVCKY5DWJ4VIW7ST2WQUU4CRL', '2026-12-31 13:09:08.695818+00', 1, '2026-12-31 13:09:08.695818+00', NULL, 'a program', '', '\x73026b31d1c5ca2102545e18fe4152b830fe863302d70829f8d6a38469df1da759', '2027-01-01 13:09:09.695818+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', 'YP54RR63CO74CUMTITUBQ5KO2T', '2026-12-31 13:09:08.700803+00', 1, '2026-12-31 13:09:08.700105+00', NULL, 'a program', '', '\x73026b31fe90932e3b7b02c7f45dbd148aa795d2bed5dc39dbfdc39fb6839767954cdf5d6bb0fb2cf4ddec31d831bf3d9832b17b1db3ad1215471b3e8306e2f3c22bde9b279b734e5fae49a2016527ab0e', '2027-01-01 13:09:09.700105+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', '3BCZ3YMK3FPAAOZWBBTA6NWR2B', '2026-12-31 13:09:08.704066+00', 1, '2026-12-31 13:09:08.703235+00', NULL, 'a program', '', '\x73026b31c3aa2fdd40f1b8a44de1a83cb61e475498a0574f5e5fb767daf8491034cc0d6b71ef430bfd9853c8698c22039326ded8601e4dd6ecf36cd087b280c8a2866baf950e13a8941040fc40668b15cc', '2027-01-01 13:09:09.703235+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'BLK6GSFYOF2GYUOWGFBF4EA5HX', '2026-12-31 13:09:08.708535+00', 1, '2026-12-31 13:09:08.707975+00', NULL, 'a program', '', '\x73026b31f6b3d3e43d7a04320b35b0a700ec037520286d7cfd97e2df7bf87507272dcaf947b89d9b7512cad83443e3bdcc3e9aee49dbf6e34db96fac47d7ad8e30e9c0139f5771733a3583f419613d64be', '2027-01-01 13:09:09.707975+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', '7LDPBWUJNL5XKDHYCSHXFVPGWJ', '2026-12-31 13:09:08.710948+00', 1, '2026-12-31 13:09:08.710259+00', NULL, 'a program', '', '\x73026b31289f34bf7e707023c049d69d6eb77e59c5b40da7fe001c38e89496764af1091bba9b4323c07ff07f02720f4804da4546e4dddae6df47c11a72c097c83e2031aeb0e129a85573aeaa60af48bee5', '2027-01-01 13:09:09.710259+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', 'WODPECDFGGUOIE6RKPSVYWX6EX', '2026-12-31 13:09:08.712787+00', 1, '2026-12-31 13:09:08.712207+00', NULL, 'a program', '', '\x73026b3148795f8680036fa706122db4b8c89b578a8918c9f845cfcae7f794b6b7ce5b05cdb415c7b336f5fa6defeda698d40983cdb9a711854ce0fc560491d80052e25842e243ff6a862b2b046c2030fb', '2027-01-01 13:09:09.712207+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', 'GGC6SAFYDH3MWF2K3VM4I4W42Q', '2026-12-31 13:09:08.714615+00', 1, '2026-12-31 13:09:08.714021+00', NULL, 'a program', '', '\x73026b310d715e160f30974fca38c0b1c2adfa5db01ed07b4ad6239a25139fd9624bda9d6e0fe77be4d8777d683166766436bd94ab7f0f6d0615e789aff049edf3cba7b1ff1351d3ec90f5e7229086df72', '2027-01-01 13:09:09.714021+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', '5C6BM762BSDXRC64U4IWMQ3MDL', '2026-12-31 13:09:08.716495+00', 1, '2026-12-31 13:09:08.715927+00', NULL, 'a program', '', '\x73026b31cad8432bd8a97a4935072e1a27d932e0c5bdbd76f872a989c31af6c0a2e94748e82a203bed5a6ce0aaccee4908c3398dd1f238933748c52576a5e9a0901be529ad381db82298981fd7cd4c9aeb', '2027-01-01 13:09:09.715927+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', '4ZE2LV3MQCKEMULSIRK5SJQAPE', '2026-12-31 13:09:08.720246+00', 1, '2026-12-31 13:09:08.719821+00', NULL, 'a program', '', '\x73026b316ad0e7ffd01d16d86aa5bfa8e023bf19f007ceb4f43f978b0002aff8b953cc66e1906f5efbf52a0423f14f1d9fca405dac971901ce1dea9b8b75966f2884ba4bcc3f43e7315a4e21757ebfe3bd', '2027-01-01 13:09:09.719821+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'NPX3OQGUFUI2PPYCFYEBID3QFU', '2026-12-31 13:09:08.725198+00', 1, '2026-12-31 13:09:08.724646+00', NULL, 'a program', '', '\x73026b31e988ecd1fd77bc4965e43206919e2fe42f6579f73aad1add46e6367ec2b87d7ffb465071ef13521876214444938ac1f9c9c8fbe1b6261eb6739826401dcb97e2bbe79371512dd18c45e8bcba66', '2027-01-01 13:09:09.724646+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'EZMNI56GQE36SYDF6KX67MXVWY', '2026-12-31 13:09:08.728306+00', 1, '2026-12-31 13:09:08.727871+00', NULL, 'a program', '', '\x73026b3156bc7905fe3a86abc1993663bf57088f9a4d5e41537db733d284daee7c15d9139dad835647691bf0fdda3863cf051fa8f8ae3490e23769a6c6d150069e27dabe81cd121e1c73df47c1348e495e', '2027-01-01 13:09:09.727871+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', 'B7FAVP4ENQEPU6XEKOYX5NZV3L', '2026-12-31 13:09:08.731421+00', 1, '2026-12-31 13:09:08.729532+00', NULL, 'a program', '', '\x73026b3168e8f2e172b8322fe707b2109ec77e057e001907a8964d1eb0062359e71405422252885eb5f6e82778b160090cffcc925ca569e32dfbc1c0b991538b463bd00650f80c8cbe8bcd6fbc4f10e31d', '2027-01-01 13:09:09.729532+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', 'RO7AIDO56OY3IYWD544YEI5RUH', '2026-12-31 13:09:08.733828+00', 1, '2026-12-31 13:09:08.732254+00', NULL, 'a program', '', '\x73026b310a89d97015554164dddd85f2de5cc115ec6399eaa70b3dc2b5a040ee516a6cb7b467e4712a76d3be6915a18b29bcc73489d4192ec961f94bb4b0ab3ceee8822d01f471016330509dcb8e44deb9', '2027-01-01 13:09:09.732254+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', 'N6YDU566R5ZQ5LWY5FUVSLYCCS', '2026-12-31 13:09:08.736381+00', 1, '2026-12-31 13:09:08.735867+00', NULL, 'a program', '', '\x73026b313f47c424f1e43a0d14d31467b4b425e7feba9176ef1e46ffa30b8cc3f850532602bc8126a1d17626f5af41422c9a54e1a62c15223fa01da56f0507ce97ba9eb47b578eafe9282b882af36daa2a', '2027-01-01 13:09:09.735867+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'DC6PYFCQACIX4RLRZQIJRGT76O', '2026-12-31 13:09:08.74026+00', 1, '2026-12-31 13:09:08.739799+00', NULL, 'a program', '', '\x73026b312b451498404cad1275f27a5f65023c19e389796de13e5da613c421e231908e7a94792252a452815959e2875d5d0dbdd4277980b71d99fa1f6c42236b1af7b670b7a388b9fb79e61298c99cb45b', '2027-01-01 13:09:09.739799+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', '32WVUIBUN644KIQVLFGKQTE3K2', '2026-12-31 13:09:08.744341+00', 1, '2026-12-31 13:09:08.743802+00', NULL, 'a program', '', '\x73026b318b147cb34d71f0b033010c67b5ea2842fae5ffdb67ca05c219d7ad296bf63bb60f2dc0348132ba73f6116690bf91c798cb1e6f5787da2ae19d2925aa2e1a73c08ec01dc534a587123c5521936c', '2027-01-01 13:09:09.743802+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', '3K34DUVIOITO34JM4SYJ74DJQH', '2026-12-31 13:09:08.747825+00', 1, '2026-12-31 13:09:08.747825+00', NULL, 'a program', '', '\x73026b3194058374757c954d75e3d3f564f08ad42e9ca8453aeda5ad937f203d5b', '2027-01-01 13:09:09.747825+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
