@@ -19,6 +19,8 @@
 //   - The locks, handover tokens and idempotency records in testdata/stored
 //     remain usable, and its markers, reader lists, queues, reservations,
 //     semaphore slots, holds, job records and shards keep their effect.
+//   - So do its records of the transactional guard and of requests without a key.
+//     The transactional guard takes the same advisory lock as each release.
 //   - redlock still has the flags and JSON fields in testdata/redlock, and the
 //     exit statuses and environment variables in redlock_test.go.
 //   - redlock-bench still has the flags and JSON fields in testdata/bench, and the
@@ -59,7 +61,8 @@
 //  2. Record stored data with
 //     "go run ./test/released/record test/released/testdata/stored/NAME".
 //     If the release stores a new kind of data, first raise Format and add the
-//     kind to record/kinds.go, with a test in kinds_test.go.
+//     kind to record/kinds.go, with a test in kinds_test.go or, for a guard's
+//     data, in checkout_test.go. Start the test's name with TestStored.
 //  3. Build the bench and record its JSON fields with
 //     "go test ./test/released -run Fields -bench.record PROGRAM".
 //  4. Build redlock and record its JSON fields with
