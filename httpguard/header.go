@@ -53,18 +53,49 @@ func storedHeader(before, after http.Header, listed map[string]bool) http.Header
 	return stored
 }
 
+// cumulative is the set of headers to which a handler and its middleware add
+// values independently.
+var cumulative = headerSet("Set-Cookie", "Vary", "Link", "Server-Timing")
+
 // applyHeaderDiff applies the differences between before and after to h. It
-// preserves other entries, because outer middleware may add headers whenever a
-// status is written.
+// preserves other entries, because outer middleware may add headers while the
+// handler runs, or whenever a status is written.
 func applyHeaderDiff(h, before, after http.Header) {
-	for name := range before {
-		if _, kept := after[name]; !kept {
+	for name, old := range before {
+		if _, kept := after[name]; kept {
+			continue
+		}
+		h[name] = mergeValues(name, h[name], old, nil)
+		if len(h[name]) == 0 {
 			delete(h, name)
 		}
 	}
 	for name, values := range after {
 		if old, existed := before[name]; !existed || !slices.Equal(values, old) {
-			h[name] = slices.Clone(values)
+			h[name] = mergeValues(name, h[name], old, values)
 		}
 	}
+}
+
+// mergeValues returns the values of a header that the handler changed from
+// before to after, while middleware changed it from before to current.
+func mergeValues(name string, current, before, after []string) []string {
+	if !cumulative[name] || slices.Equal(current, before) {
+		return slices.Clone(after)
+	}
+	kept := withoutValues(current, withoutValues(before, after))
+	added := withoutValues(after, before)
+	return append(kept, added...)
+}
+
+// withoutValues returns a copy of values that lacks one occurrence of each
+// element of removed.
+func withoutValues(values, removed []string) []string {
+	values = slices.Clone(values)
+	for _, value := range removed {
+		if i := slices.Index(values, value); i >= 0 {
+			values = slices.Delete(values, i, i+1)
+		}
+	}
+	return values
 }

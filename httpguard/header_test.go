@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
 // zipping wraps next in typical compression middleware that ignores
@@ -372,5 +373,39 @@ func TestReconciledResponseOmitsUnstorableHeaders(t *testing.T) {
 	if a.status != http.StatusCreated || a.header.Get("Location") == "" || a.header.Get("X-Total") != "7" ||
 		a.header.Get("Set-Cookie") != "" || a.header.Get("X-Other") != "" {
 		t.Errorf("%d %v", a.status, a.header)
+	}
+}
+
+// Session middleware keeps the outer writer, and sets its cookie there when the handler asks.
+func TestHandlerKeepsValuesThatMiddlewareAddedMeanwhile(t *testing.T) {
+	for _, name := range []string{"Set-Cookie", "Vary"} {
+		for action, test := range map[string]struct {
+			change func(http.ResponseWriter)
+			want   []string
+		}{
+			"add":    {func(w http.ResponseWriter) { w.Header().Add(name, "own") }, []string{"early", "session", "own"}},
+			"set":    {func(w http.ResponseWriter) { w.Header().Set(name, "own") }, []string{"session", "own"}},
+			"delete": {func(w http.ResponseWriter) { w.Header().Del(name) }, []string{"session"}},
+			"add before early hints": {func(w http.ResponseWriter) {
+				w.Header().Add(name, "own")
+				w.WriteHeader(http.StatusEarlyHints)
+			}, []string{"early", "session", "own"}},
+		} {
+			t.Run(name+"/"+action, func(t *testing.T) {
+				guard := newGuard(t, memstore.New(nil), idempotency.Config{})
+				server := serve(t, http.HandlerFunc(func(outer http.ResponseWriter, r *http.Request) {
+					outer.Header().Add(name, "early")
+					idempotentOn(t, guard, IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+						outer.Header().Add(name, "session")
+						test.change(w)
+						w.WriteHeader(http.StatusCreated)
+					})).ServeHTTP(outer, r)
+				}), false)
+				response, _ := sendRaw(t, server, "POST", "/orders", "Idempotency-Key", "k")
+				if got := response.Header[name]; !slices.Equal(got, test.want) {
+					t.Errorf("got %q, want %q", got, test.want)
+				}
+			})
+		}
 	}
 }
