@@ -30,12 +30,12 @@ const (
 // does not send it earlier, and the connection cannot be hijacked. The status
 // code determines whether the response is stored; see [EffectOf].
 //
-// A client disconnect does not cancel the handler's context. The context is
-// canceled after the guard's ExecTimeout, or with cause
-// [idempotency.ErrLeaseLost] if the lease is lost. If the handler then returns
-// without writing a response, its effect is [Ambiguous], unless it passed
-// [NoEffect] to [Run.Means]. If the handler panics, the outcome is recorded as
-// unknown and the panic propagates.
+// Neither a client disconnect nor the deadline of an outer timeout middleware
+// cancels the handler's context. The context is canceled after the guard's
+// ExecTimeout, or with cause [idempotency.ErrLeaseLost] if the lease is lost. If
+// the handler then returns without writing a response, its effect is [Ambiguous],
+// unless it passed [NoEffect] to [Run.Means]. If the handler panics, the outcome is
+// recorded as unknown and the panic propagates.
 //
 // Authentication and authorization must run before this middleware, so that a
 // caller who has lost access cannot obtain a replay. Compression middleware, if
@@ -72,11 +72,13 @@ const (
 //     does after a panic or a timeout.
 //   - [Run.Means] with Final commits and stores any status.
 //   - If the commit fails or is not confirmed, the client receives status 503.
+//     It also does if a lease of pgstore.Hold ends before the commit.
 //
 // The client receives a 500 that names the mistake if the handler writes no
-// response, exceeds MaxResponse, calls Commit or Rollback, or reports a success
-// that cannot be committed. Requests in gRPC, gRPC-Web or Connect's streaming
-// protocol get a 500 without running, because their failures have status 200.
+// response, exceeds MaxResponse, calls Commit or Rollback, misuses Hold, or
+// reports a success that cannot be committed. Requests in gRPC, gRPC-Web or
+// Connect's streaming protocol get a 500 without running, because their failures
+// have status 200.
 func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handler) http.Handler, error) {
 	ownLimit := cfg.MaxResponse
 	cfg, err := cfg.withDefaults()

@@ -17,6 +17,9 @@ type IdempotentConfig struct {
 	// request context. Keys are scoped to the principal, so different callers
 	// never share a record. If Principal returns "", the request is rejected
 	// with status 403, unless it has no key.
+	//
+	// If two tenants can have the same user ID, include the tenant. Otherwise one
+	// can receive the other's response.
 	Principal func(*http.Request) string
 
 	// Operation returns the name of the requested operation. Keys are scoped to

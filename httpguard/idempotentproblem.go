@@ -163,6 +163,14 @@ func (c guardCall) notStoredProblem() problem {
 	return p
 }
 
+// lockEndedProblem returns the problem for a handler that was rolled back because a lease of
+// pgstore.Hold had ended.
+func (c guardCall) lockEndedProblem() problem {
+	p := c.storeUnavailableProblem()
+	p.detail = "A lock was lost or released before the commit. " + p.detail
+	return p
+}
+
 // notCurrentProblem returns the problem for a replay whose Current function failed.
 func (c guardCall) notCurrentProblem() problem {
 	if c.keyless {

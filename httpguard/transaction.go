@@ -100,10 +100,15 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 		retractSuccess(w)
 	}
 	cause, isMistake := errors.AsType[mistake](err)
+	holdMistake, misusedHold := errors.AsType[guardaccess.HoldMistake](err)
 	_, reportedFailure := errors.AsType[statusError](err)
 	switch {
 	case errors.Is(err, guardaccess.ErrEnded):
 		txEndedProblem().write(w, r, i.DocsURL)
+	case misusedHold:
+		rolledBackProblem(mistake(holdMistake)).write(w, r, i.DocsURL)
+	case errors.Is(err, guardaccess.ErrLockEnded):
+		c.lockEndedProblem().write(w, r, i.DocsURL)
 	case err == nil, reportedFailure:
 		rec.finish()
 	case errors.Is(err, guardaccess.ErrTimeout):

@@ -24,13 +24,7 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 	g.calls.begin()
 	go func() {
 		defer g.calls.end()
-		res := callResult[T]{broken: true}
-		defer func() {
-			res.panicked = recover() // re-raised by await, or dropped if await has returned
-			results <- res
-		}()
-		res.value, res.err = f(ctx)
-		res.broken = false
+		sendResult(ctx, results, f) // a panic is dropped if await has returned
 	}()
 	select {
 	case res := <-results:
@@ -53,6 +47,17 @@ type callResult[T any] struct {
 	err      error
 	broken   bool // the call panicked or called runtime.Goexit
 	panicked any  // the panic value, if any
+}
+
+// sendResult calls f, and sends how it ended to results.
+func sendResult[T any](ctx context.Context, results chan<- callResult[T], f func(context.Context) (T, error)) {
+	res := callResult[T]{broken: true}
+	defer func() {
+		res.panicked = recover()
+		results <- res
+	}()
+	res.value, res.err = f(ctx)
+	res.broken = false
 }
 
 // propagate returns, panics or exits the goroutine, as the original call did.
@@ -127,5 +132,6 @@ func (c *callTracker) wait(ctx context.Context) error {
 // Call Wait during shutdown, before closing the store's connections. An
 // execution can outlive its client, and a call that was canceled while the
 // store was unresponsive cleans up in the background. Interrupting either can
-// leave a key in progress until its lease expires.
+// leave a key in progress until its lease expires. Wait also waits for the locks
+// that pgstore.Hold keeps after an unconfirmed commit.
 func (g *Guard) Wait(ctx context.Context) error { return g.calls.wait(ctx) }

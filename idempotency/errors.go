@@ -47,7 +47,7 @@ var (
 	ErrNotUnknown = errors.New("idempotency: cannot resolve: no UNKNOWN record with this key and attempt number")
 
 	// ErrInvalid indicates an invalid setting, key or argument. The wrapping
-	// error names the value and the requirement. The store was not contacted.
+	// error names the value and the requirement. Nothing was stored.
 	ErrInvalid = errors.New("idempotency: invalid argument")
 )
 

@@ -12,8 +12,8 @@ import (
 // A Guard executes operations once per key and replays their results. It is
 // safe for concurrent use and does not need to be closed. Its goroutines
 // outlive a method call only if a store call was canceled or timed out before
-// the store replied, or while a transactional Guard deletes expired records;
-// see [Guard.Wait].
+// the store replied, or while a transactional Guard deletes expired records or
+// keeps locks after an unconfirmed commit; see [Guard.Wait].
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
 	txStore txStore      // nil unless the Guard is transactional
@@ -33,6 +33,7 @@ type guardState struct {
 	rooms   waitRooms      // duplicates that wait
 	unknown unknownTracker // used only with Trace.Swept
 	expiry  expirySchedule // used only with txStore
+	turns   poolTurns      // used only with txStore
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping
@@ -165,6 +166,8 @@ type Info struct {
 //     after any error.
 //   - It rolls back and frees the key if fn fails, panics, exceeds ExecTimeout
 //     or returns a response larger than MaxResponse.
+//   - It also rolls back if a lease of pgstore.Hold ends before the commit, or
+//     if fn misuses Hold. The error wraps the Locker's reason, or [ErrInvalid].
 //   - If the commit may or may not have succeeded, the error wraps
 //     [ErrUnknown] and [Info.Ran] is true. A retry finds out.
 //   - While a call is running, others with its key get [ErrInProgress], even if

@@ -44,14 +44,19 @@ func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p 
 			continue
 		}
 		g.config.Trace.called(ctx, operation, name, try, g.config.Clock.Now().Lower(begun), err)
-		switch {
-		case err == nil || isDefinite(err):
-			return answer, err
-		case ctx.Err() != nil:
-			return answer, fmt.Errorf("idempotency: %s: %w: %w", name, contextError(ctx), err)
-		}
-		return answer, fmt.Errorf("%w: %s: %w", ErrStoreUnavailable, name, err)
+		return answer, storeCallError(ctx, name, err)
 	}
+}
+
+// storeCallError returns the error to report for a store call whose last try returned err.
+func storeCallError(ctx context.Context, name string, err error) error {
+	switch {
+	case err == nil || isDefinite(err):
+		return err
+	case ctx.Err() != nil:
+		return fmt.Errorf("idempotency: %s: %w: %w", name, contextError(ctx), err)
+	}
+	return fmt.Errorf("%w: %s: %w", ErrStoreUnavailable, name, err)
 }
 
 func awaitWithTimeout[T any](ctx context.Context, g *Guard, d time.Duration, call func(context.Context) (T, error)) (T, error) {

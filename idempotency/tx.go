@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -18,8 +17,9 @@ type txStore = guardaccess.TxStore[ClaimRequest, Claim, Key, Record]
 type txCall struct {
 	guard      *Guard
 	request    Request
-	unrecorded bool          // the request has no record
-	arrived    clock.Instant // when the call began
+	unrecorded bool            // the request has no record
+	caller     context.Context // of Do
+	arrived    clock.Instant   // when the call began
 
 	ex *Execution     // of the latest claim
 	tx guardaccess.Tx // nil unless the outcome of the latest claim is Created
@@ -33,6 +33,7 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	g := c.guard
 	g.calls.begin()
 	defer g.calls.end()
+	c.caller = ctx
 	c.arrived = g.config.Clock.Now()
 	claim, err := c.begin(ctx)
 	if err != nil {
@@ -46,11 +47,11 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 }
 
 func (c *txCall) validate(ctx context.Context) error {
-	outer := guardaccess.ScopeOf(ctx)
+	outer, _ := guardaccess.ScopeOf(ctx).(*txScope)
 	switch {
 	case c.request.RunDegraded:
 		return invalidf("Request.RunDegraded is set: a transactional guard cannot run an operation without its database")
-	case outer != nil && !outer.Returned.Load():
+	case outer != nil && outer.isRunning():
 		return invalidf("nested Do: a second transaction would commit separately and could deadlock the pool; write through the enclosing one")
 	case ctx.Err() != nil:
 		return contextError(ctx)
@@ -58,82 +59,15 @@ func (c *txCall) validate(ctx context.Context) error {
 	return nil
 }
 
-// begin begins the transaction and claims the key, if the request has a record.
-func (c *txCall) begin(ctx context.Context) (Claim, error) {
-	if !c.unrecorded {
-		return c.guard.claimAndTrace(ctx, c.request, c)
-	}
-	claim, err := c.claim(ctx)
-	if err != nil {
-		c.guard.traceClaim(ctx, c.request.Key, claim, err)
-	}
-	return claim, err
-}
-
-func (c *txCall) claim(ctx context.Context) (Claim, error) {
-	g := c.guard
-	ex := g.newExecution(c.request)
-	ex.Attempt = 1
-	opened := make(chan guardaccess.Tx, 1)
-	accepted := false
-	defer func() {
-		if !accepted { // the claim may succeed after its timeout, or a hook may have panicked
-			c.discard(context.WithoutCancel(ctx), opened)
-		}
-	}()
-	once := retryPolicy{1, g.config.StoreTimeout}
-	claim, err := queryStore(ctx, g, ex.Key.Operation, "claim", once, func(ctx context.Context) (Claim, error) {
-		defer close(opened)
-		tx, claim, err := c.open(ctx, ex.owner)
-		opened <- tx
-		return claim, err
-	})
-	if err != nil {
-		return Claim{}, err
-	}
-	accepted = true
-	c.ex, c.tx = ex, <-opened
-	return claim, nil
-}
-
-func (c *txCall) release(ctx context.Context) {
-	tx := c.tx
-	c.tx = nil
-	if tx != nil {
-		c.end(context.WithoutCancel(ctx), "abandon", tx.Rollback)
-	}
-}
-
-func (c *txCall) open(ctx context.Context, owner Token) (guardaccess.Tx, Claim, error) {
-	if c.unrecorded {
-		tx, err := c.guard.txStore.Begin(ctx)
-		return tx, Claim{Outcome: Created}, err
-	}
-	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), c.overtime)
-}
-
-// overtime returns how long after its expiry a record still counts. A request without a key is a
-// duplicate if it arrived within the window, even if a busy pool or a slow commit then delays it.
-func (c *txCall) overtime() time.Duration {
-	if !c.guard.keyless {
-		return 0
-	}
-	return c.guard.config.Clock.Now().Lower(c.arrived)
-}
-
-// discard rolls back the transaction that arrives on opened, if any, in the background.
-func (c *txCall) discard(ctx context.Context, opened <-chan guardaccess.Tx) {
-	c.guard.runAfter(ctx, 0, func() {
-		if tx := <-opened; tx != nil {
-			c.end(ctx, "abandon", tx.Rollback)
-		}
-	})
-}
-
 // run calls fn and ends tx.
 func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn Func) (Result, Info, error) {
 	config := &c.guard.config
 	begun := config.Clock.Now()
+	limited, cancel := context.WithTimeoutCause(ctx, config.ExecTimeout, guardaccess.ErrTimeout)
+	defer cancel()
+	scope := newTxScope(limited, c.guard, tx)
+	outcome := notCommitted
+	defer func() { scope.close(outcome) }()
 	returned := false
 	defer func() {
 		if !returned {
@@ -142,17 +76,19 @@ func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn F
 			config.Trace.ran(ctx, ex, elapsed, err == nil, errPanicked)
 		}
 	}()
-	result, err := c.execute(ctx, tx, ex, fn)
+	result, err := c.execute(scope, ex, fn)
 	returned = true
 	elapsed := config.Clock.Now().Lower(begun)
 
 	info := Info{Outcome: Created, Attempt: ex.Attempt, Ran: true}
 	switch err {
 	case nil:
-		err = c.commit(ctx, tx.Commit, result)
+		outcome = maybeCommitting // in case the store or a hook panics
+		err = c.commit(ctx, scope, tx.Commit, result)
+		outcome = commitOutcome(err)
 		info.StoreErr = err
 	case guardaccess.ErrReject:
-		err = c.commit(ctx, tx.Reject, result)
+		err = c.commit(ctx, scope, tx.Reject, result)
 		info.StoreErr = err
 	default:
 		info.StoreErr = c.end(ctx, "abandon", tx.Rollback)
@@ -168,21 +104,20 @@ func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn F
 	return result, info, nil
 }
 
-// execute calls fn under ExecTimeout. It fails if fn's result is too late or too large to store.
-func (c *txCall) execute(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn Func) (Result, error) {
+// execute calls fn. It fails if scope forbids a commit, or if fn's result is too late or too large
+// to store.
+func (c *txCall) execute(scope *txScope, ex *Execution, fn Func) (Result, error) {
 	config := &c.guard.config
-	scope := &guardaccess.Scope{Handle: tx.Handle()}
-	defer scope.Returned.Store(true)
-	ctx, cancel := context.WithTimeoutCause(guardaccess.WithScope(ctx, scope), config.ExecTimeout, guardaccess.ErrTimeout)
-	defer cancel()
-	stop := context.AfterFunc(ctx, tx.Interrupt) // frees the key even if fn ignores its context
-	defer stop()
-
-	result, err := fn(ctx, ex)
-	stop()
-	timedOut := ctx.Err() != nil
+	defer scope.cancel(nil)
+	result, err := scope.run(ex, fn)
+	timedOut := scope.ctx.Err() != nil // unless a lease has ended, which is checked afterward
+	forbidden := scope.checkCommit()
 	failed := err != nil && err != guardaccess.ErrReject
 	switch {
+	case forbidden != nil && !failed:
+		return Result{}, forbidden
+	case forbidden != nil && !errors.Is(err, forbidden):
+		return Result{}, fmt.Errorf("%w; the operation returned: %w", forbidden, err)
 	case failed && timedOut:
 		return Result{}, fmt.Errorf("%w: %w", err, guardaccess.ErrTimeout)
 	case failed:
@@ -197,9 +132,9 @@ func (c *txCall) execute(ctx context.Context, tx guardaccess.Tx, ex *Execution, 
 
 // commit stores result by calling finish, which is Tx.Commit or Tx.Reject. Its error never
 // matches ErrStoreUnavailable, which would tell the caller that nothing ran.
-func (c *txCall) commit(ctx context.Context, finish func(context.Context, []byte) error, result Result) error {
+func (c *txCall) commit(ctx context.Context, scope *txScope, finish func(context.Context, []byte, func() error) error, result Result) error {
 	response := c.guard.encodeResult(c.request.Key, result)
-	err := c.end(ctx, "complete", func(ctx context.Context) error { return finish(ctx, response) })
+	err := c.end(ctx, "complete", func(ctx context.Context) error { return finish(ctx, response, scope.checkCommit) })
 	switch {
 	case err == nil:
 		return nil
@@ -208,6 +143,17 @@ func (c *txCall) commit(ctx context.Context, finish func(context.Context, []byte
 	}
 	unknown := &UnknownError{Reason: "the commit was not confirmed", RetryAfter: minRetryAfter, Attempt: 1}
 	return fmt.Errorf("%w: %w", unknown, err)
+}
+
+// commitOutcome interprets the error of txCall.commit.
+func commitOutcome(err error) txOutcome {
+	switch {
+	case err == nil:
+		return committed
+	case errors.Is(err, ErrUnknown):
+		return maybeCommitting
+	}
+	return notCommitted
 }
 
 // end makes the store call that ends the transaction.

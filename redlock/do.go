@@ -18,6 +18,11 @@ import (
 //
 // Locks are not re-entrant: acquiring key inside fn fails at once with fn's context or a
 // child of it, and waits for itself with any other.
+//
+// Commit a database transaction before fn returns, or the next holder can read stale data.
+// A transactional guard commits only after its handler returns, so use
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Hold] there instead of Do, and
+// announce the writes with pgstore.AfterCommit.
 func (l *Locker) Do(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, key, l.Acquire, fn)
 }

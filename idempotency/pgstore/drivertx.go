@@ -14,7 +14,7 @@ import (
 type driverTx interface {
 	// Handle and Interrupt implement [guardaccess.Tx].
 	Handle() any
-	Interrupt()
+	Interrupt() bool
 
 	// exec returns the number of rows affected. Without args, it accepts several statements.
 	exec(ctx context.Context, statement string, args ...any) (int64, error)
@@ -58,8 +58,9 @@ func beginSQL(ctx context.Context, db *sql.DB, level sql.IsolationLevel) (driver
 
 func (t *sqlTx) Handle() any { return t.tx }
 
-func (t *sqlTx) Interrupt() {
+func (t *sqlTx) Interrupt() bool {
 	t.rollbackOnce.Do(func() { t.rollbackErr = t.tx.Rollback() })
+	return true
 }
 
 func (t *sqlTx) exec(ctx context.Context, statement string, args ...any) (int64, error) {

@@ -2,8 +2,9 @@
 // later. It works with any PostgreSQL driver for [database/sql].
 //
 // If all of an operation's effects go to the same database, use [NewTxGuard] or
-// [NewTxGuardPgx]. They keep the record in the operation's own transaction, and
-// need nothing else from this package except [Tx] or [TxPgx].
+// [NewTxGuardPgx]. They keep the record in the operation's own transaction, which
+// [Tx] or [TxPgx] returns. They commit after the operation returns, so take locks
+// with [Hold], and announce the writes with [AfterCommit].
 //
 // # Effects elsewhere
 //

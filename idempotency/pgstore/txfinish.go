@@ -17,9 +17,20 @@ type operationTx struct {
 	finish string                    // statement that completes the record
 }
 
-func (t *operationTx) Commit(ctx context.Context, response []byte) error {
+// KeepsSnapshot asks the server, because the level may be a default of the database or the role.
+func (t *operationTx) KeepsSnapshot(ctx context.Context) (bool, error) {
+	var keeps bool
+	err := t.queryRow(ctx, []any{&keeps}, keepsSnapshot)
+	return keeps, err
+}
+
+func (t *operationTx) Commit(ctx context.Context, response []byte, check func() error) error {
 	if err := t.complete(ctx, response); err != nil {
 		return t.fail(ctx, err)
+	}
+	if err := check(); err != nil {
+		t.rollback(ctx)
+		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
 	}
 	err := t.commit(ctx)
 	if isCommitRefused(err) {
@@ -28,11 +39,11 @@ func (t *operationTx) Commit(ctx context.Context, response []byte) error {
 	return err
 }
 
-func (t *operationTx) Reject(ctx context.Context, response []byte) error {
+func (t *operationTx) Reject(ctx context.Context, response []byte, check func() error) error {
 	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
 		return t.fail(ctx, err)
 	}
-	return t.Commit(ctx, response)
+	return t.Commit(ctx, response, check)
 }
 
 func (t *operationTx) Rollback(ctx context.Context) error {

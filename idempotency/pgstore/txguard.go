@@ -32,9 +32,12 @@ type TxConfig struct {
 	// host within twice ExecTimeout, except while the server is blocked sending it a result.
 	ExecTimeout time.Duration
 
-	// StoreTimeout limits the time to get a connection and claim the key, and separately the
-	// time to commit. If zero, ExecTimeout is used, but at least 2 seconds, because another
-	// operation can hold a connection for that long.
+	// StoreTimeout limits three steps separately: the wait for a turn (see [NewTxGuard]), the
+	// claim of the key, and the commit. If zero, ExecTimeout is used, but at least 2 seconds,
+	// because another operation can hold a connection for that long.
+	//
+	// A commit that waits longer for a synchronous standby is canceled, and stays on the
+	// primary only. A retry then succeeds, although a failover would lose the writes.
 	StoreTimeout time.Duration
 
 	// MaxResponse is the maximum size of a response in bytes. An operation with a larger
@@ -57,8 +60,7 @@ type TxConfig struct {
 // crash, a retry runs at once, without a Reconciler. See [idempotency.Guard.Do] for the errors.
 //
 // Calls to other systems, and writes through db instead of Tx, are not rolled back, and a retry
-// repeats them. Each operation holds one connection, so using db in an operation can also
-// deadlock the pool.
+// repeats them.
 //
 // NewTxGuard creates the table if it is missing. It fails if it cannot read and write the table,
 // or if the table is unlogged. If c is invalid, the error wraps [idempotency.ErrInvalid]. The
@@ -71,17 +73,37 @@ type TxConfig struct {
 // The Guard can share its table with guards that use a [Store]. It replays their results. It
 // reports their interrupted operations as [idempotency.ErrUnknown] and leaves them unchanged.
 // Those guards must not use RunDegraded, because an open transaction looks like an outage to them.
+//
+// # Connections
+//
+// Each operation holds one connection. If the pool has a limit, calls take turns and leave its last
+// connection free, so that an operation can also read through db. A pool of one or two has no such
+// spare. A call waits for its turn for at most StoreTimeout, and then fails with
+// [idempotency.ErrStoreUnavailable]. A free turn goes to a random waiter.
+//
+// A program may still run one worker for each connection: a call that waits alone takes the spare
+// instead of failing. It does so after StoreTimeout, or halfway to its context's deadline if that
+// is sooner.
+//
+// Operations that use db can deadlock until ExecTimeout if no connection is spare. That can also
+// happen if two Guards share a pool, or if the pool of a proxy such as PgBouncer runs out.
 func NewTxGuard(ctx context.Context, db *sql.DB, c TxConfig) (*idempotency.Guard, error) {
 	if db == nil {
 		return nil, fmt.Errorf("%w: pgstore: db is nil", idempotency.ErrInvalid)
 	}
-	return newTxGuard(ctx, c, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
+	maxConns := func() int { return db.Stats().MaxOpenConnections }
+	return newTxGuard(ctx, c, maxConns, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
 		return beginSQL(ctx, db, level)
 	})
 }
 
 // Tx returns the transaction of the operation or HTTP handler that ctx belongs to. It returns
-// nil if no Guard from [NewTxGuard] runs that operation, as for a GET request.
+// nil if no Guard from [NewTxGuard] runs that operation, as for a GET request. That includes PUT
+// and DELETE, unless httpguard.IdempotentConfig.Methods lists them.
+//
+// The Guard commits after the operation returns. A lock that the operation takes with Locker.Do is
+// therefore released before the commit, and the next holder can read stale data: use [Hold]. A
+// worker that the operation notifies cannot see its writes yet: use [AfterCommit] or an outbox.
 //
 // The transaction is valid until the operation returns. The operation must close its Rows, and
 // must not call Commit or Rollback, even with defer. It may use savepoints. If it switches roles,
@@ -91,7 +113,7 @@ func Tx(ctx context.Context) *sql.Tx { return handleOf[*sql.Tx](ctx) }
 // handleOf returns the driver's transaction, or the zero value if ctx has none of type X.
 func handleOf[X any](ctx context.Context) (tx X) {
 	if scope := guardaccess.ScopeOf(ctx); scope != nil {
-		tx, _ = scope.Handle.(X)
+		tx, _ = scope.Handle().(X)
 	}
 	return tx
 }
@@ -104,7 +126,7 @@ var guardInternals = guardaccess.Internals.(interface {
 	Tombstone(*idempotency.Guard, idempotency.Key) []byte
 })
 
-func newTxGuard(ctx context.Context, c TxConfig, begin beginFunc) (*idempotency.Guard, error) {
+func newTxGuard(ctx context.Context, c TxConfig, maxConns func() int, begin beginFunc) (*idempotency.Guard, error) {
 	base, err := buildStatements(c.Table)
 	if err != nil {
 		return nil, fmt.Errorf("%w: pgstore.TxConfig.Table %w", idempotency.ErrInvalid, err)
@@ -112,7 +134,7 @@ func newTxGuard(ctx context.Context, c TxConfig, begin beginFunc) (*idempotency.
 	if _, ok := isolationClauses[c.Isolation]; !ok {
 		return nil, fmt.Errorf("%w: pgstore.TxConfig.Isolation is %v: want Read Committed, Repeatable Read or Serializable", idempotency.ErrInvalid, c.Isolation)
 	}
-	s := &txStore{beginTx: begin, isolation: c.Isolation}
+	s := &txStore{beginTx: begin, maxConns: maxConns, isolation: c.Isolation}
 	guard, err := guardInternals.NewTxGuard(s, idempotency.Config{
 		Retention: c.Retention, ExecTimeout: c.ExecTimeout, StoreTimeout: c.StoreTimeout,
 		MaxResponse: c.MaxResponse, Holder: c.Holder, Seal: c.Seal, Trace: c.Trace,

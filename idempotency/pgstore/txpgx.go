@@ -19,7 +19,8 @@ import (
 //	tx := pgstore.TxPgx[pgx.Tx](r.Context())
 //
 // The compiler infers the type arguments, which exist only so that this package need not import
-// pgx. Passing a connection or a transaction does not compile.
+// pgx. Passing a connection or a transaction does not compile. If you wrap the pool, keep its Stat
+// method, or the Guard cannot leave a connection free.
 //
 // A pgx.Tx is not safe for concurrent use. If an operation ignores its context and continues to
 // send statements after ExecTimeout, the Guard therefore rolls back only when it returns.
@@ -27,7 +28,9 @@ func NewTxGuardPgx[X pgxFullTx[T, R], T pgxTag, R pgxRows](ctx context.Context, 
 	if isNil(pool) {
 		return nil, fmt.Errorf("%w: pgstore: pool is nil", idempotency.ErrInvalid)
 	}
-	return newTxGuard(ctx, c, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
+	limit := pgxMaxConns(pool)
+	maxConns := func() int { return limit }
+	return newTxGuard(ctx, c, maxConns, func(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
 		tx, err := pool.Begin(ctx)
 		if err != nil {
 			return nil, err
@@ -46,12 +49,27 @@ func NewTxGuardPgx[X pgxFullTx[T, R], T pgxTag, R pgxRows](ctx context.Context, 
 // some of its methods.
 func TxPgx[X any](ctx context.Context) X { return handleOf[X](ctx) }
 
-func isNil(pool any) bool {
-	v := reflect.ValueOf(pool)
+// pgxMaxConns returns pool.Stat().MaxConns(), or zero if the pool hides its size. It uses
+// reflection because this package cannot name the result of Stat.
+func pgxMaxConns(pool any) int {
+	defer func() { _ = recover() }() // a wrapper or mock may have a Stat that does not work
+	method := reflect.ValueOf(pool).MethodByName("Stat")
+	if !method.IsValid() {
+		return 0
+	}
+	stat, ok := method.Call(nil)[0].Interface().(interface{ MaxConns() int32 })
+	if !ok {
+		return 0
+	}
+	return int(stat.MaxConns())
+}
+
+func isNil(x any) bool {
+	v := reflect.ValueOf(x)
 	if v.Kind() == reflect.Pointer {
 		return v.IsNil()
 	}
-	return pool == nil
+	return x == nil
 }
 
 // pgxPool matches *pgxpool.Pool.
@@ -85,7 +103,7 @@ type nativeTx[T pgxTag, R pgxRows] struct{ tx pgxFullTx[T, R] }
 func (t nativeTx[T, R]) Handle() any { return t.tx }
 
 // Interrupt does nothing, because the operation may be using the connection.
-func (t nativeTx[T, R]) Interrupt() {}
+func (t nativeTx[T, R]) Interrupt() bool { return false }
 
 func (t nativeTx[T, R]) exec(ctx context.Context, statement string, args ...any) (int64, error) {
 	tag, err := t.tx.Exec(ctx, statement, args...)

@@ -29,6 +29,8 @@ const (
 	undoToSavepoint  = "ROLLBACK TO " + setSavepoint
 )
 
+const keepsSnapshot = "SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')"
+
 // replaceExpired is the action of txclaim.sql for a key whose record expired at least $7
 // microseconds ago. It is not the first choice, because it locks the row even if it changes nothing.
 const replaceExpired = `UPDATE SET (` + columns + `) =

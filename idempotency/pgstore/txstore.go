@@ -16,11 +16,14 @@ import (
 // inside a transaction, where a pooler cannot separate it from its arguments.
 type txStore struct {
 	beginTx     beginFunc
+	maxConns    func() int
 	isolation   sql.IsolationLevel // of operations
 	stmts       txStatements
 	ownTimeouts string // statement that limits a transaction without an operation
 	tombstone   func(idempotency.Key) []byte
 }
+
+func (s *txStore) MaxConns() int { return s.maxConns() }
 
 // begin calls beginTx and explains its error.
 func (s *txStore) begin(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {

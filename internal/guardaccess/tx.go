@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 )
 
@@ -20,6 +19,9 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Begin begins a transaction that has no record.
 	Begin(ctx context.Context) (Tx, error)
 
+	// MaxConns returns the current limit of the pool, or zero if it has none or hides it.
+	MaxConns() int
+
 	// Get reads a committed record.
 	Get(ctx context.Context, k Key) (Record, error)
 
@@ -34,18 +36,23 @@ type Tx interface {
 	// Handle returns the driver's transaction.
 	Handle() any
 
+	// KeepsSnapshot reports whether every statement reads the snapshot that the first one took.
+	KeepsSnapshot(ctx context.Context) (bool, error)
+
 	// Commit stores response in the record, if there is one, and commits. After an error, the
-	// transaction may have committed, unless the error wraps ErrRolledBack.
-	Commit(ctx context.Context, response []byte) error
+	// transaction may have committed, unless the error wraps ErrRolledBack. Commit calls check
+	// just before it sends COMMIT, and rolls back if that fails.
+	Commit(ctx context.Context, response []byte, check func() error) error
 
 	// Reject is like Commit, but first undoes the operation's writes.
-	Reject(ctx context.Context, response []byte) error
+	Reject(ctx context.Context, response []byte, check func() error) error
 
 	// Rollback undoes the operation's writes and the claim.
 	Rollback(ctx context.Context) error
 
-	// Interrupt rolls back while the operation still runs, if the driver allows that.
-	Interrupt()
+	// Interrupt rolls back while the operation still runs, if the driver allows that. It reports
+	// whether the connection is now free.
+	Interrupt() bool
 }
 
 var (
@@ -66,22 +73,3 @@ var (
 	// ErrTimeout is the cause of the context of an execution that took too long.
 	ErrTimeout = fmt.Errorf("the operation exceeded ExecTimeout: %w", context.DeadlineExceeded)
 )
-
-// A Scope links the context of an execution to its transaction.
-type Scope struct {
-	Handle   any         // the result of Tx.Handle
-	Returned atomic.Bool // the operation has returned
-}
-
-type scopeKey struct{}
-
-// WithScope returns a context that carries s.
-func WithScope(ctx context.Context, s *Scope) context.Context {
-	return context.WithValue(ctx, scopeKey{}, s)
-}
-
-// ScopeOf returns the Scope of ctx, or nil.
-func ScopeOf(ctx context.Context) *Scope {
-	s, _ := ctx.Value(scopeKey{}).(*Scope)
-	return s
-}

@@ -1,0 +1,96 @@
+package idempotency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// heldLocks keeps locks by suspending a call of a [guardaccess.LockFunc] in its own goroutine.
+type heldLocks struct {
+	leases context.Context           // canceled when a lease ends
+	resume chan struct{}             // closed to let the call return
+	result chan callResult[struct{}] // receives how the call ended
+}
+
+// acquireLocks waits for lock until ctx or operation is done. Neither affects the locks afterward.
+// If it succeeds, the caller must call release.
+func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*heldLocks, error) {
+	if ctx.Err() != nil {
+		return nil, contextError(ctx)
+	}
+	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	wait := lockContext{Context: detached, caller: ctx}
+	h := &heldLocks{resume: make(chan struct{}), result: make(chan callResult[struct{}], 1)}
+	granted := make(chan context.Context, 1)
+	go sendResult(wait, h.result, func(ctx context.Context) (struct{}, error) {
+		defer cancel(nil)
+		return struct{}{}, lock(ctx, func(leases context.Context) {
+			granted <- leases
+			<-h.resume
+		})
+	})
+	select {
+	case h.leases = <-granted:
+		return h, nil
+	case res := <-h.result:
+		return nil, acquireError(res, errNotLocked)
+	case <-ctx.Done():
+		cancel(context.Cause(ctx))
+	case <-operation.Done():
+		cancel(context.Cause(operation))
+	}
+	close(h.resume) // the locks may just have been granted
+	return nil, acquireError(<-h.result, contextError(wait))
+}
+
+var errNotLocked = errors.New("pgstore: Hold: DoAll returned without calling its function")
+
+// acquireError returns the error of a call that left no locks, or fallback if it has none.
+func acquireError(res callResult[struct{}], fallback error) error {
+	if _, err := res.propagate(); err != nil {
+		return err
+	}
+	return fallback
+}
+
+// check returns an error if a lease has ended. A Locker reads the clock for this, so check also
+// detects an expiry during a pause of the process.
+func (h *heldLocks) check() (err error) {
+	defer func() {
+		if p := recover(); p != nil { // in the Locker's hook for lost leases
+			err = fmt.Errorf("%w: panic: %v", guardaccess.ErrLockEnded, p)
+		}
+	}()
+	if h.leases.Err() == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", guardaccess.ErrLockEnded, context.Cause(h.leases))
+}
+
+// release releases the locks. It ignores the result, which cannot change that of the transaction.
+func (h *heldLocks) release() {
+	close(h.resume)
+	<-h.result
+}
+
+// A lockContext is the context of a LockFunc. It is canceled with the caller's only during the wait.
+type lockContext struct {
+	context.Context
+	caller context.Context
+}
+
+// Deadline returns the caller's deadline, by which a Locker paces its attempts.
+func (c lockContext) Deadline() (time.Time, bool) { return c.caller.Deadline() }
+
+// Err prefers the caller's error, so that a deadline is not reported as a cancellation.
+func (c lockContext) Err() error {
+	err := c.Context.Err()
+	if err != nil && c.caller.Err() != nil {
+		return c.caller.Err()
+	}
+	return err
+}

@@ -1,0 +1,152 @@
+package idempotency
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// begin begins the transaction and claims the key, if the request has a record.
+func (c *txCall) begin(ctx context.Context) (Claim, error) {
+	if !c.unrecorded {
+		return c.guard.claimAndTrace(ctx, c.request, c)
+	}
+	claim, err := c.claim(ctx)
+	if err != nil {
+		c.guard.traceClaim(ctx, c.request.Key, claim, err)
+	}
+	return claim, err
+}
+
+func (c *txCall) claim(ctx context.Context) (Claim, error) {
+	g := c.guard
+	begun := g.config.Clock.Now()
+	trace := func(err error) {
+		g.config.Trace.called(ctx, c.request.Key.Operation, "claim", 1, g.config.Clock.Now().Lower(begun), err)
+	}
+	if err := c.awaitTurn(ctx); err != nil {
+		trace(err)
+		return Claim{}, storeCallError(c.caller, "claim", err)
+	}
+	ex := g.newExecution(c.request)
+	ex.Attempt = 1
+	opened := make(chan guardaccess.Tx, 1)
+	accepted := false
+	defer func() {
+		if !accepted { // the claim may succeed after its timeout, or a hook may have panicked
+			c.discard(context.WithoutCancel(ctx), opened)
+		}
+	}()
+	// Start a new timeout, because a driver closes the connection if a statement runs out of time.
+	claim, err := awaitWithTimeout(ctx, g, g.config.StoreTimeout, func(ctx context.Context) (Claim, error) {
+		defer close(opened)
+		tx, claim, err := c.openInTurn(ctx, ex.owner)
+		opened <- tx
+		return claim, err
+	})
+	trace(err)
+	if err != nil {
+		return Claim{}, storeCallError(ctx, "claim", err)
+	}
+	accepted = true
+	c.ex, c.tx = ex, <-opened
+	return claim, nil
+}
+
+// awaitTurn waits for a turn for at most StoreTimeout. If it succeeds, the caller must end the turn.
+func (c *txCall) awaitTurn(ctx context.Context) error {
+	g := c.guard
+	conns := g.txStore.MaxConns()
+	w := g.turns.take(conns)
+	if w == nil {
+		return nil
+	}
+	for _, d := range splitWait(c.caller, g.config.StoreTimeout) {
+		if err := c.awaitGrant(ctx, w, d); err != nil {
+			g.turns.leave(w)
+			return fmt.Errorf("wait for a connection: %w", err)
+		}
+		if g.turns.trySpare(w) {
+			return nil
+		}
+	}
+	g.turns.leave(w)
+	return fmt.Errorf("%w: the pool has no free connection: the guard may use %d of %d; raise the pool's limit or shorten the operations",
+		context.DeadlineExceeded, turnsFor(conns), conns)
+}
+
+// splitWait divides timeout into periods, after each of which a waiter tries the spare connection.
+// The first leaves half of the time until the deadline of ctx for the claim.
+func splitWait(ctx context.Context, timeout time.Duration) []time.Duration {
+	deadline, ok := ctx.Deadline()
+	half := time.Until(deadline) / 2
+	if !ok || half <= 0 || half >= timeout {
+		return []time.Duration{timeout}
+	}
+	return []time.Duration{half, timeout - half}
+}
+
+// awaitGrant waits until w has a turn or d has elapsed. It fails if the call is canceled.
+func (c *txCall) awaitGrant(ctx context.Context, w *turnWaiter, d time.Duration) error {
+	timer := c.guard.config.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-w.granted:
+	case <-timer.C():
+	case <-ctx.Done():
+	case <-c.caller.Done(): // a claim that has not been sent needs no claimGrace
+	}
+	return cmp.Or(c.caller.Err(), ctx.Err())
+}
+
+func (c *txCall) release(ctx context.Context) {
+	tx := c.tx
+	c.tx = nil
+	if tx != nil {
+		c.end(context.WithoutCancel(ctx), "abandon", tx.Rollback)
+	}
+}
+
+// openInTurn calls open. It passes the caller's turn to the transaction, or ends it if there is none.
+func (c *txCall) openInTurn(ctx context.Context, owner Token) (tx guardaccess.Tx, claim Claim, err error) {
+	turns := &c.guard.turns
+	defer func() {
+		if tx == nil {
+			turns.end()
+		}
+	}()
+	tx, claim, err = c.open(ctx, owner)
+	if tx != nil {
+		tx = &turnTx{Tx: tx, turns: turns}
+	}
+	return tx, claim, err
+}
+
+func (c *txCall) open(ctx context.Context, owner Token) (guardaccess.Tx, Claim, error) {
+	if c.unrecorded {
+		tx, err := c.guard.txStore.Begin(ctx)
+		return tx, Claim{Outcome: Created}, err
+	}
+	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), c.overtime)
+}
+
+// overtime returns how long after its expiry a record still counts. A request without a key is a
+// duplicate if it arrived within the window, even if a busy pool or a slow commit then delays it.
+func (c *txCall) overtime() time.Duration {
+	if !c.guard.keyless {
+		return 0
+	}
+	return c.guard.config.Clock.Now().Lower(c.arrived)
+}
+
+// discard rolls back the transaction that arrives on opened, if any, in the background.
+func (c *txCall) discard(ctx context.Context, opened <-chan guardaccess.Tx) {
+	c.guard.runAfter(ctx, 0, func() {
+		if tx := <-opened; tx != nil {
+			c.end(ctx, "abandon", tx.Rollback)
+		}
+	})
+}

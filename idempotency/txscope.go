@@ -1,0 +1,175 @@
+package idempotency
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
+)
+
+// A txScope implements [guardaccess.Scope]. It holds what an operation ties to the end of its
+// transaction.
+type txScope struct {
+	guard  *Guard
+	tx     guardaccess.Tx
+	ctx    context.Context         // of the operation
+	cancel context.CancelCauseFunc // cancels ctx, which interrupts tx
+
+	afterCommit commitQueue
+
+	mu       sync.Mutex // guards the fields below
+	returned bool       // the operation has returned
+	waiting  bool       // Hold is waiting for locks
+	locks    *heldLocks // nil until Hold succeeds
+	mistake  error      // forces a rollback
+}
+
+// A txOutcome says what became of an operation's writes.
+type txOutcome uint8
+
+const (
+	notCommitted txOutcome = iota
+	maybeCommitting
+	committed
+)
+
+// uncertainHold is how long locks outlast a commit that was not confirmed.
+const uncertainHold = 5 * time.Second
+
+const (
+	heldTwice = guardaccess.HoldMistake("called pgstore.Hold twice in one transaction, which could deadlock: " +
+		"pass all keys in one call")
+	staleSnapshot = guardaccess.HoldMistake("called pgstore.Hold under REPEATABLE READ or SERIALIZABLE, where the snapshot " +
+		"is older than the lock: set TxConfig.Isolation to sql.LevelReadCommitted")
+)
+
+// newTxScope returns the scope of an operation that starts now. The caller must run it, end
+// the transaction, and then call close.
+func newTxScope(ctx context.Context, g *Guard, tx guardaccess.Tx) *txScope {
+	s := &txScope{guard: g, tx: tx}
+	s.ctx, s.cancel = context.WithCancelCause(guardaccess.WithScope(ctx, s))
+	return s
+}
+
+// run calls the operation. If its context is canceled meanwhile, run interrupts the transaction,
+// which frees the key even if fn ignores its context.
+func (s *txScope) run(ex *Execution, fn Func) (Result, error) {
+	defer s.markReturned()
+	stop := context.AfterFunc(s.ctx, func() { s.tx.Interrupt() })
+	defer stop()
+	return fn(s.ctx, ex)
+}
+
+func (s *txScope) Handle() any { return s.tx.Handle() }
+
+func (s *txScope) AfterCommit(ctx context.Context, f func(context.Context)) {
+	detached := guardaccess.WithScope(context.WithoutCancel(ctx), nil)
+	s.afterCommit.add(func() {
+		ctx, cancel := context.WithTimeout(detached, s.guard.config.ExecTimeout)
+		defer cancel()
+		f(ctx)
+	})
+}
+
+func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
+	if err := s.beginWait(); err != nil {
+		return err
+	}
+	defer s.endWait()
+	locks, err := acquireLocks(ctx, s.ctx, lock)
+	if err != nil {
+		return err
+	}
+	if !s.adoptLocks(locks) {
+		locks.release()
+		return invalidf("%w", guardaccess.ErrNoTransaction)
+	}
+	return nil
+}
+
+// beginWait checks that the operation may wait for locks. If so, the caller must call endWait.
+func (s *txScope) beginWait() error {
+	s.mu.Lock() // also keeps the Guard from using tx during the query
+	defer s.mu.Unlock()
+	if s.returned {
+		return invalidf("%w", guardaccess.ErrNoTransaction)
+	}
+	if s.waiting || s.locks != nil {
+		s.mistake = invalidf("%w", heldTwice)
+		return s.mistake
+	}
+	// Do not use the context of Hold: if it expired, the driver would close the connection.
+	stale, err := s.tx.KeepsSnapshot(s.ctx)
+	if err != nil {
+		return fmt.Errorf("pgstore: Hold: read the isolation level: %w", err)
+	}
+	if stale {
+		s.mistake = invalidf("%w", staleSnapshot)
+		return s.mistake
+	}
+	s.waiting = true
+	return nil
+}
+
+func (s *txScope) endWait() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting = false
+}
+
+// adoptLocks makes the commit depend on locks. It reports false if the operation has returned.
+func (s *txScope) adoptLocks(locks *heldLocks) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.returned {
+		return false
+	}
+	s.locks = locks
+	context.AfterFunc(locks.leases, func() { s.cancel(locks.check()) })
+	return true
+}
+
+func (s *txScope) markReturned() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.returned = true
+}
+
+func (s *txScope) isRunning() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.returned
+}
+
+// checkCommit returns an error if the transaction must not commit, whatever the operation's result.
+// The operation must have returned, so that the fields no longer change.
+func (s *txScope) checkCommit() error {
+	if s.mistake != nil {
+		return s.mistake
+	}
+	if s.locks != nil {
+		return s.locks.check()
+	}
+	return nil
+}
+
+// close releases the locks of a transaction that has ended, and runs what follows its commit.
+func (s *txScope) close(outcome txOutcome) {
+	s.releaseLocks(outcome)
+	if outcome == committed {
+		s.afterCommit.run()
+	}
+}
+
+func (s *txScope) releaseLocks(outcome txOutcome) {
+	if s.locks == nil {
+		return
+	}
+	if outcome == maybeCommitting {
+		s.guard.runAfter(context.Background(), uncertainHold, s.locks.release)
+		return
+	}
+	s.locks.release()
+}

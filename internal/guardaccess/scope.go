@@ -1,0 +1,50 @@
+package guardaccess
+
+import (
+	"context"
+	"errors"
+)
+
+// A Scope links the context of an execution to its transaction. It is safe for concurrent use.
+type Scope interface {
+	// Handle returns the result of Tx.Handle.
+	Handle() any
+
+	// Hold implements pgstore.Hold.
+	Hold(ctx context.Context, lock LockFunc) error
+
+	// AfterCommit implements pgstore.AfterCommit, for a function that does not panic.
+	AfterCommit(ctx context.Context, f func(context.Context))
+}
+
+// A LockFunc acquires locks, calls fn, and releases them when fn returns. It cancels the context of
+// fn if ctx is done or a lease ends.
+type LockFunc func(ctx context.Context, fn func(context.Context)) error
+
+var (
+	// ErrNoTransaction indicates that Hold was called outside a running operation.
+	ErrNoTransaction = errors.New("pgstore.Hold needs the open transaction of a guard: " +
+		"pass the context of a running handler whose method the guard covers, or use Locker.Do instead")
+
+	// ErrLockEnded indicates that a transaction was rolled back because a lease of Hold had ended.
+	ErrLockEnded = errors.New("pgstore: a lease of Hold ended before the commit")
+)
+
+// A HoldMistake says how an operation misused Hold, which forces a rollback. The text is sent to
+// HTTP clients.
+type HoldMistake string
+
+func (m HoldMistake) Error() string { return "the operation " + string(m) }
+
+type scopeKey struct{}
+
+// WithScope returns a context that carries s, which may be nil.
+func WithScope(ctx context.Context, s Scope) context.Context {
+	return context.WithValue(ctx, scopeKey{}, s)
+}
+
+// ScopeOf returns the Scope of ctx, or nil.
+func ScopeOf(ctx context.Context) Scope {
+	s, _ := ctx.Value(scopeKey{}).(Scope)
+	return s
+}
