@@ -78,15 +78,19 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 		context.DeadlineExceeded, turnsFor(conns), conns)
 }
 
+// claimReserve is the time before its caller's deadline at which a waiter tries the spare
+// connection, which may still have to be opened.
+const claimReserve = time.Second
+
 // splitWait divides timeout into periods, after each of which a waiter tries the spare connection.
-// The first leaves half of the time until the deadline of ctx for the claim.
 func splitWait(ctx context.Context, timeout time.Duration) []time.Duration {
 	deadline, ok := ctx.Deadline()
-	half := time.Until(deadline) / 2
-	if !ok || half <= 0 || half >= timeout {
+	left := time.Until(deadline)
+	first := left - min(left/2, claimReserve)
+	if !ok || first <= 0 || first >= timeout {
 		return []time.Duration{timeout}
 	}
-	return []time.Duration{half, timeout - half}
+	return []time.Duration{first, timeout - first}
 }
 
 // awaitGrant waits until w has a turn or d has elapsed. It fails if the call is canceled.

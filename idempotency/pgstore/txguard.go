@@ -82,8 +82,8 @@ type TxConfig struct {
 // [idempotency.ErrStoreUnavailable]. A free turn goes to a random waiter.
 //
 // A program may still run one worker for each connection: a call that waits alone takes the spare
-// instead of failing. It does so after StoreTimeout, or halfway to its context's deadline if that
-// is sooner.
+// instead of failing. It does so after StoreTimeout, or up to a second before its context's
+// deadline if that is sooner.
 //
 // Operations that use db can deadlock until ExecTimeout if no connection is spare. That can also
 // happen if two Guards share a pool, or if the pool of a proxy such as PgBouncer runs out.
