@@ -27,6 +27,7 @@ const instanceEnv = "QUORUMLOCK_TEST_INSTANCE"
 type instanceConfig struct {
 	Protection          protection
 	Driver, DSN, Schema string
+	Masters             *masters // if not nil, the instance runs serviceHandler
 }
 
 type protection string
@@ -66,6 +67,9 @@ func serveInstance(encoded string) error {
 	if c.Protection == transactional {
 		build = c.guardTxHandler
 	}
+	if c.Masters != nil {
+		build = c.serviceHandler
+	}
 	handler, err := build(&shop{schema: c.Schema})
 	if err != nil {
 		return err
@@ -84,6 +88,7 @@ func serveInstance(encoded string) error {
 	return http.Serve(listener, nil)
 }
 
+// instanceConns is the number of connections for handlers. A transactional guard also needs a spare.
 const instanceConns = 8
 
 // injectBeforeCommit applies the faults that follow the handler's insert.
@@ -105,7 +110,7 @@ func (dyingWriter) WriteHeader(int) { killSelf() }
 // guardTxHandler returns a handler that writes in the guard's transaction.
 func (c instanceConfig) guardTxHandler(s *shop) (http.Handler, error) {
 	ctx := context.Background()
-	g, _, err := txDriver{name: c.Driver}.connect(ctx, c.DSN, instanceConns, pgstore.TxConfig{Table: c.Schema + ".idempotency_record"})
+	g, _, err := txDriver{name: c.Driver}.connect(ctx, c.DSN, instanceConns+1, pgstore.TxConfig{Table: c.Schema + ".idempotency_record"})
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +199,12 @@ type instance struct {
 
 func (s *shop) startInstance(t testing.TB, p protection, dsn string) *instance {
 	t.Helper()
-	config, err := json.Marshal(instanceConfig{p, s.driver.name, dsn, s.schema})
+	return instanceConfig{Protection: p, Driver: s.driver.name, DSN: dsn, Schema: s.schema}.start(t)
+}
+
+func (c instanceConfig) start(t testing.TB) *instance {
+	t.Helper()
+	config, err := json.Marshal(c)
 	must(t, err)
 	self, err := os.Executable()
 	must(t, err)

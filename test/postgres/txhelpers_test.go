@@ -31,22 +31,54 @@ var (
 	}, directDrivers...)
 )
 
+// A txPool is a pool of either kind.
+type txPool struct {
+	db     *sql.DB
+	native *pgxpool.Pool // if db is nil
+}
+
+func (d txDriver) open(ctx context.Context, dsn string, conns int) (p txPool, err error) {
+	if d.name == "pgxpool" {
+		p.native, err = pgxpool.New(ctx, fmt.Sprintf("%s pool_max_conns=%d", dsn, conns))
+	} else {
+		p.db, err = openPool(d.name, dsn, conns)
+	}
+	return p, err
+}
+
+func (p txPool) guard(ctx context.Context, c pgstore.TxConfig) (*idempotency.Guard, error) {
+	if p.db != nil {
+		return pgstore.NewTxGuard(ctx, p.db, c)
+	}
+	return pgstore.NewTxGuardPgx(ctx, p.native, c)
+}
+
+// exec executes a statement outside the guard's transaction.
+func (p txPool) exec(ctx context.Context, statement string, args ...any) (err error) {
+	if p.db != nil {
+		_, err = p.db.ExecContext(ctx, statement, args...)
+	} else {
+		_, err = p.native.Exec(ctx, statement, args...)
+	}
+	return err
+}
+
+func (p txPool) close() {
+	if p.db != nil {
+		p.db.Close()
+	} else {
+		p.native.Close()
+	}
+}
+
 // connect returns a guard on a new pool, and a function that closes the pool.
 func (d txDriver) connect(ctx context.Context, dsn string, conns int, c pgstore.TxConfig) (*idempotency.Guard, func(), error) {
-	if d.name == "pgxpool" {
-		pool, err := pgxpool.New(ctx, fmt.Sprintf("%s pool_max_conns=%d", dsn, conns))
-		if err != nil {
-			return nil, func() {}, err
-		}
-		g, err := pgstore.NewTxGuardPgx(ctx, pool, c)
-		return g, pool.Close, err
-	}
-	db, err := openPool(d.name, dsn, conns)
+	pool, err := d.open(ctx, dsn, conns)
 	if err != nil {
 		return nil, func() {}, err
 	}
-	g, err := pgstore.NewTxGuard(ctx, db, c)
-	return g, func() { db.Close() }, err
+	g, err := pool.guard(ctx, c)
+	return g, pool.close, err
 }
 
 func openPool(driver, dsn string, conns int) (*sql.DB, error) {
@@ -90,12 +122,24 @@ func forEachShop(t *testing.T, drivers []txDriver, test func(*testing.T, *shop))
 // guard returns a transactional guard with a pool of its own.
 func (s *shop) guard(t *testing.T, conns int, c pgstore.TxConfig) *idempotency.Guard {
 	t.Helper()
+	return s.guardOn(t, s.pool(t, conns), c)
+}
+
+func (s *shop) pool(t testing.TB, conns int) txPool {
+	t.Helper()
+	pool, err := s.driver.open(t.Context(), s.dsn, conns)
+	must(t, err)
+	t.Cleanup(pool.close)
+	return pool
+}
+
+func (s *shop) guardOn(t *testing.T, pool txPool, c pgstore.TxConfig) *idempotency.Guard {
+	t.Helper()
 	c.Table = s.schema + ".idempotency_record"
 	if c.StoreTimeout == 0 {
 		c.StoreTimeout = waitTimeout
 	}
-	g, closePool, err := s.driver.connect(t.Context(), s.dsn, conns, c)
-	t.Cleanup(closePool)
+	g, err := pool.guard(t.Context(), c)
 	must(t, err)
 	t.Cleanup(func() { must(t, g.Wait(patience(t))) })
 	return g
@@ -236,7 +280,7 @@ func requestFor(key string) idempotency.Request {
 
 func oneUser(*http.Request) string { return order.Principal }
 
-func protect(t *testing.T, g *idempotency.Guard, c httpguard.IdempotentConfig, h http.HandlerFunc) http.Handler {
+func protect(t testing.TB, g *idempotency.Guard, c httpguard.IdempotentConfig, h http.HandlerFunc) http.Handler {
 	t.Helper()
 	c.Principal = oneUser
 	middleware, err := httpguard.Idempotent(g, c)

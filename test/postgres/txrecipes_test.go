@@ -6,12 +6,30 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// chargeKey and enqueueReceipt are the recipes in docs/http.md.
+// sellHandler, chargeKey and enqueueReceipt are the recipes in docs/http.md.
+
+func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeWorker func(context.Context)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx := r.Context()
+		if _, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42"); err != nil {
+			http.Error(w, "try again", http.StatusServiceUnavailable) // a 409 would be replayed to retries
+			return
+		}
+		if err := sell(ctx); err != nil { // reads and writes through pgstore.Tx(ctx)
+			http.Error(w, "try again", http.StatusInternalServerError)
+			return
+		}
+		pgstore.AfterCommit(ctx, wakeWorker)
+		w.WriteHeader(http.StatusCreated)
+	}
+}
 
 func chargeKey(ctx context.Context) string {
 	key := httpguard.RunOf(ctx).Key.String() // includes the operation and the user
