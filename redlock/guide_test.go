@@ -68,7 +68,7 @@ func TestProductionGuideService(t *testing.T) {
 		wantLog              string
 	}{
 		{name: "free", mode: "best-effort", status: 200},
-		{name: "held", mode: "best-effort", setUp: []any{"set", "lock:stock:42", "other"}, status: 409},
+		{name: "held", mode: "best-effort", setUp: []any{"set", "lock:stock:42", "other"}, status: 429},
 		{name: "wrong password", mode: "best-effort", password: "wrong", setUp: []any{"config", "set", "requirepass", "right"}, status: 503, wantLog: "WRONGPASS"},
 		{name: "first use", mode: "strict", status: 503, wantLog: "WARN no locks yet"},
 	} {

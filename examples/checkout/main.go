@@ -97,7 +97,7 @@ func serve(ctx context.Context, listener net.Listener, dsn string) error {
 		return err
 	}
 	defer db.Close()
-	db.SetMaxOpenConns(16) // each request uses one connection
+	db.SetMaxOpenConns(16) // each request uses one connection, and the guard leaves one free
 	db.SetMaxIdleConns(16)
 	if _, err := db.ExecContext(ctx, schema); err != nil {
 		return err
