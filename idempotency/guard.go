@@ -21,8 +21,9 @@ type Guard struct {
 	config  Config
 
 	// Package httpguard sets these on copies of a Guard, called views.
-	wait    time.Duration // see withWait
-	keyless bool          // see withWindow
+	servesHTTP bool          // true in every view
+	wait       time.Duration // see withWait
+	keyless    bool          // see withWindow
 
 	*guardState
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -11,9 +12,10 @@ import (
 
 // heldLocks keeps locks by suspending a call of a [guardaccess.LockFunc] in its own goroutine.
 type heldLocks struct {
-	leases context.Context           // canceled when a lease ends
-	resume chan struct{}             // closed to let the call return
-	result chan callResult[struct{}] // receives how the call ended
+	leases  context.Context           // canceled when a lease ends
+	resume  chan struct{}             // closed to let the call return
+	result  chan callResult[struct{}] // receives how the call ended
+	watcher sync.WaitGroup
 }
 
 // acquireLocks waits for lock until ctx or operation is done. Neither affects the locks afterward.
@@ -71,10 +73,22 @@ func (h *heldLocks) check() (err error) {
 	return fmt.Errorf("%w: %w", guardaccess.ErrLockEnded, context.Cause(h.leases))
 }
 
+// watch calls cancel if a lease ends before operation is done.
+func (h *heldLocks) watch(operation context.Context, cancel context.CancelCauseFunc) {
+	h.watcher.Go(func() {
+		select {
+		case <-h.leases.Done():
+			cancel(h.check())
+		case <-operation.Done():
+		}
+	})
+}
+
 // release releases the locks. It ignores the result, which cannot change that of the transaction.
 func (h *heldLocks) release() {
 	close(h.resume)
 	<-h.result
+	h.watcher.Wait()
 }
 
 // A lockContext is the context of a LockFunc. It is canceled with the caller's only during the wait.

@@ -198,9 +198,29 @@ func TestDuplicateHasNoTurnBetweenPolls(t *testing.T) {
 	})
 }
 
-func TestDepartedClientGetsNoTurn(t *testing.T) {
-	testTurns(t, 1, func(t *testing.T, f *turnFixture) {
-		f.start(1, time.Second)
+func TestLoneDuplicatePollsOnSpareBeforeWaitEnds(t *testing.T) {
+	testTurns(t, 3, func(t *testing.T, f *turnFixture) {
+		f.guard = f.db.guard(t, idempotency.Config{ExecTimeout: time.Hour})
+		var claims atomic.Int32
+		f.db.claim = func(context.Context) (idempotency.Outcome, error) {
+			if claims.Add(1) == 1 {
+				return idempotency.InProgress, nil
+			}
+			return idempotency.Created, nil
+		}
+		f.calls.Go(func() {
+			if status := f.post(t, t.Context(), "k"); status != http.StatusCreated {
+				t.Errorf("got status %d, want 201", status)
+			}
+		})
+		synctest.Wait()
+		f.start(2, 2*time.Minute)
+	})
+}
+
+func TestRequestAtItsDeadlineGetsNeitherTurnNorSpare(t *testing.T) {
+	testTurns(t, 3, func(t *testing.T, f *turnFixture) {
+		f.start(2, time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 999*time.Millisecond)
 		defer cancel()
 		if status := f.post(t, ctx, "k"); status != http.StatusServiceUnavailable {

@@ -64,7 +64,7 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 	if w == nil {
 		return nil
 	}
-	for _, d := range splitWait(c.caller, g.config.StoreTimeout) {
+	for _, d := range splitWait(g.config.StoreTimeout, c.timeLeft()) {
 		if err := c.awaitGrant(ctx, w, d); err != nil {
 			g.turns.leave(w)
 			return fmt.Errorf("wait for a connection: %w", err)
@@ -78,16 +78,32 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 		context.DeadlineExceeded, turnsFor(conns), conns)
 }
 
-// claimReserve is the time before its caller's deadline at which a waiter tries the spare
-// connection, which may still have to be opened.
+// timeLeft returns the time until the caller stops waiting for a claim, or zero if only
+// StoreTimeout counts.
+//
+// The deadline of an HTTP request does not count. It also covers the handler, so a late start
+// would not save the request, and would take the spare connection from the running handlers.
+func (c *txCall) timeLeft() time.Duration {
+	g := c.guard
+	if polling := c.ex != nil; polling {
+		return g.wait - g.config.Clock.Now().Lower(c.arrived)
+	}
+	deadline, ok := c.caller.Deadline()
+	if !ok || g.servesHTTP {
+		return 0
+	}
+	return time.Until(deadline)
+}
+
+// claimReserve is the time that a waiter keeps for a claim on the spare connection, which may still
+// have to be opened.
 const claimReserve = time.Second
 
 // splitWait divides timeout into periods, after each of which a waiter tries the spare connection.
-func splitWait(ctx context.Context, timeout time.Duration) []time.Duration {
-	deadline, ok := ctx.Deadline()
-	left := time.Until(deadline)
+// left is the result of timeLeft.
+func splitWait(timeout, left time.Duration) []time.Duration {
 	first := left - min(left/2, claimReserve)
-	if !ok || first <= 0 || first >= timeout {
+	if first <= 0 || first >= timeout {
 		return []time.Duration{timeout}
 	}
 	return []time.Duration{first, timeout - first}

@@ -127,7 +127,7 @@ func (s *txScope) adoptLocks(locks *heldLocks) bool {
 		return false
 	}
 	s.locks = locks
-	context.AfterFunc(locks.leases, func() { s.cancel(locks.check()) })
+	locks.watch(s.ctx, s.cancel)
 	return true
 }
 

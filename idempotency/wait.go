@@ -24,9 +24,10 @@ const (
 	claimGrace = 250 * time.Millisecond
 )
 
-// withWait returns a view of g whose duplicates wait up to d for the running execution.
+// withWait returns a view of g for HTTP, whose duplicates wait up to d for the running execution.
 func (g *Guard) withWait(d time.Duration) *Guard {
 	view := *g
+	view.servesHTTP = true
 	view.wait = d
 	return &view
 }

@@ -37,7 +37,8 @@ type TxConfig struct {
 	// because another operation can hold a connection for that long.
 	//
 	// A commit that waits longer for a synchronous standby is canceled, and stays on the
-	// primary only. A retry then succeeds, although a failover would lose the writes.
+	// primary only. A retry then succeeds, although a failover would lose the writes. With
+	// lib/pq, even the first call can succeed.
 	StoreTimeout time.Duration
 
 	// MaxResponse is the maximum size of a response in bytes. An operation with a larger
@@ -81,12 +82,13 @@ type TxConfig struct {
 // spare. A call waits for its turn for at most StoreTimeout, and then fails with
 // [idempotency.ErrStoreUnavailable]. A free turn goes to a random waiter.
 //
-// A program may still run one worker for each connection: a call that waits alone takes the spare
-// instead of failing. It does so after StoreTimeout, or up to a second before its context's
-// deadline if that is sooner.
+// A program may still run one worker for each connection. If a call waits alone and has lost no
+// turn to another, it takes the spare instead of failing. A direct call of Do also does so up to a
+// second before its context's deadline.
 //
 // Operations that use db can deadlock until ExecTimeout if no connection is spare. That can also
-// happen if two Guards share a pool, or if the pool of a proxy such as PgBouncer runs out.
+// happen if two Guards share a pool, if other code keeps a connection, or if the pool of a proxy
+// such as PgBouncer runs out.
 func NewTxGuard(ctx context.Context, db *sql.DB, c TxConfig) (*idempotency.Guard, error) {
 	if db == nil {
 		return nil, fmt.Errorf("%w: pgstore: db is nil", idempotency.ErrInvalid)

@@ -24,7 +24,7 @@ type LockFunc func(ctx context.Context, fn func(context.Context)) error
 var (
 	// ErrNoTransaction indicates that Hold was called outside a running operation.
 	ErrNoTransaction = errors.New("pgstore.Hold needs the open transaction of a guard: " +
-		"pass the context of a running handler whose method the guard covers, or use Locker.Do instead")
+		"pass the request's context, in a running handler whose method the guard covers; only outside a guard, use Locker.Do")
 
 	// ErrLockEnded indicates that a transaction was rolled back because a lease of Hold had ended.
 	ErrLockEnded = errors.New("pgstore: a lease of Hold ended before the commit")
