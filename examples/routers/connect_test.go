@@ -12,6 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/routers/connectguard"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 const procedure = "/shop.Orders/Create"
@@ -135,6 +137,18 @@ func TestInterceptorReconcilesUnavailable(t *testing.T) {
 	for _, want := range []outcome{{code: connect.CodeUnavailable}, {order: 2}, {order: 2}} {
 		s.orderBook().check(t, server, connect.WithGRPC(), want)
 	}
+}
+
+func TestInterceptorReportsEndedLeaseAsUnavailable(t *testing.T) {
+	s, locker := newTxService(t), redlocktest.New(t)
+	handler := connect.NewUnaryHandler(procedure, func(ctx context.Context, _ *connect.Request[product]) (*connect.Response[orderID], error) {
+		s.purchase(ctx)
+		must(pgstore.Hold(ctx, locker, "stock:book")).Release(ctx)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}, connect.WithInterceptors(must(connectguard.Interceptor(s.guard, userOf))))
+	s.orderBook().check(t, serveHTTP2(t, authenticate(handler)), connect.WithGRPC(), outcome{code: connect.CodeUnavailable})
+	s.checkEffects(1, 0)
 }
 
 func TestInterceptorRejectsDuplicateOfCallThatPanics(t *testing.T) {

@@ -36,15 +36,17 @@ func Interceptor(guard *idempotency.Guard, user func(context.Context) string) (c
 			}
 			var response connect.AnyResponse
 			var failure error
+			var interrupted bool // by the guard, as after a lost lease
 			result, info, err := guard.Do(ctx, request, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 				response, failure = next(ctx, req)
+				interrupted = errors.Is(ctx.Err(), context.Canceled)
 				if failure != nil {
 					return idempotency.Result{}, classifyFailure(failure)
 				}
 				return encodeResponse(response)
 			})
 			switch {
-			case failure != nil:
+			case failure != nil && !interrupted:
 				return nil, failure
 			case err != nil:
 				return nil, translateGuardError(err)
