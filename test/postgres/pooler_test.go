@@ -45,6 +45,23 @@ func openStore(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store
 	return db, s
 }
 
+// setMaxPreparedStatements sets how many prepared statements b tracks. PgBouncer tracks none
+// before 1.21, so a positive limit skips the test there.
+func setMaxPreparedStatements(t *testing.T, b *pgproc.Bouncer, limit int) {
+	t.Helper()
+	console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
+	var version string
+	must(t, console.QueryRowContext(t.Context(), "SHOW VERSION").Scan(&version))
+	var major, minor int
+	_, err := fmt.Sscanf(version, "PgBouncer %d.%d", &major, &minor)
+	must(t, err)
+	if major > 1 || minor >= 21 {
+		must(t, execute(t, console, fmt.Sprint("SET max_prepared_statements = ", limit)))
+	} else if limit > 0 {
+		t.Skipf("%s cannot track prepared statements", version)
+	}
+}
+
 // Behind a connection pooler, either the store works reliably or Check names a
 // setting that makes it work.
 func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
@@ -62,7 +79,9 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 	} {
 		t.Run(strings.Join([]string{c.mode, c.driver, c.setting}, " "), func(t *testing.T) {
 			direct, _ := newStore(t, "")
-			db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
+			b := pooler(t, c.mode)
+			setMaxPreparedStatements(t, b, 0) // the default before PgBouncer 1.24
+			db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", c.driver, b.DSN("postgres")+" "+c.setting)
 			err := s.Check(t.Context())
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -77,6 +96,23 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 			wantErr(t, "100 orders", placeOrders(t, db, s), nil)
 		})
 	}
+}
+
+func TestPoolerThatTracksStatementsNeedsSettingOnlyForLibPQ(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	direct, _ := newStore(t, "")
+	table := currentSchema(t, direct) + ".idempotency_record"
+	b := pooler(t, "transaction")
+	setMaxPreparedStatements(t, b, 200) // the default since PgBouncer 1.24
+
+	_, s := openStore(t, table, "postgres", b.DSN("postgres"))
+	wantErrText(t, s.Check(t.Context()), "binary_parameters=yes")
+
+	db, s := openStore(t, table, "pgx", b.DSN("postgres"))
+	wantErr(t, "Check", s.Check(t.Context()), nil)
+	wantErr(t, "100 orders", placeOrders(t, db, s), nil)
 }
 
 // Check must not depend on a race, which could also damage other clients' data. A server
