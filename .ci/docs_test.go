@@ -97,6 +97,25 @@ func TestRecipesPageShowsTestedCode(t *testing.T) {
 	}
 }
 
+func TestDatabasesPageShowsTestedCode(t *testing.T) {
+	read := func(name string) string { return strings.Join(lines(t, "../"+name), "\n") }
+	var tested string
+	for _, file := range []string{"gorm.go", "sqlc.go", "sqlx.go", "repository.go", "handler.go", "handler_test.go"} {
+		tested += read("examples/databases/" + file)
+	}
+	for page, start := range map[string]string{"examples/databases/README.md": `(func|type) `, "README.md": `func ordersHandler\(`} {
+		shown := regexp.MustCompile(`(?ms)^`+start+`.*?^}$`).FindAllString(read(page), -1)
+		if len(shown) == 0 {
+			t.Errorf("%s has no code that starts with %s", page, start)
+		}
+		for _, code := range shown {
+			if !strings.Contains(tested, code) {
+				t.Errorf("this code in %s has no identical copy in examples/databases:\n%s", page, code)
+			}
+		}
+	}
+}
+
 func TestProblemsFindsBrokenReferences(t *testing.T) {
 	found := problems(t, "testdata/broken.md")
 	for _, want := range []string{
@@ -227,7 +246,11 @@ var packages = map[string]string{
 	"gin":         "github.com/gin-gonic/gin",
 	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",
+	"pgx":         "github.com/jackc/pgx/v5",
+	"sqlx":        "github.com/jmoiron/sqlx",
 	"redis":       "github.com/redis/go-redis/v9",
+	"gorm":        "gorm.io/gorm",
+	"shopdb":      "github.com/quorumlock/quorumlock/examples/databases/shopdb",
 	"fence":       "github.com/quorumlock/quorumlock/fence",
 	"httpguard":   "github.com/quorumlock/quorumlock/httpguard",
 	"tracelog":    "github.com/quorumlock/quorumlock/tracelog",
