@@ -198,16 +198,21 @@ func TestDuplicateHasNoTurnBetweenPolls(t *testing.T) {
 	})
 }
 
+// inProgressOnce returns a claim function for which only the first key is taken.
+func inProgressOnce() func(context.Context) (idempotency.Outcome, error) {
+	var claims atomic.Int32
+	return func(context.Context) (idempotency.Outcome, error) {
+		if claims.Add(1) == 1 {
+			return idempotency.InProgress, nil
+		}
+		return idempotency.Created, nil
+	}
+}
+
 func TestLoneDuplicatePollsOnSpareBeforeWaitEnds(t *testing.T) {
 	testTurns(t, 3, func(t *testing.T, f *turnFixture) {
 		f.guard = f.db.guard(t, idempotency.Config{ExecTimeout: time.Hour})
-		var claims atomic.Int32
-		f.db.claim = func(context.Context) (idempotency.Outcome, error) {
-			if claims.Add(1) == 1 {
-				return idempotency.InProgress, nil
-			}
-			return idempotency.Created, nil
-		}
+		f.db.claim = inProgressOnce()
 		f.calls.Go(func() {
 			if status := f.post(t, t.Context(), "k"); status != http.StatusCreated {
 				t.Errorf("got status %d, want 201", status)
@@ -215,6 +220,22 @@ func TestLoneDuplicatePollsOnSpareBeforeWaitEnds(t *testing.T) {
 		})
 		synctest.Wait()
 		f.start(2, 2*time.Minute)
+	})
+}
+
+// The second duplicate makes no claim of its own before it takes over the polling.
+func TestJoinedDuplicatePollsOnSpareBeforeWaitEnds(t *testing.T) {
+	testTurns(t, 3, func(t *testing.T, f *turnFixture) {
+		f.guard = f.db.guard(t, idempotency.Config{ExecTimeout: time.Hour})
+		f.db.claim = inProgressOnce()
+		leaving, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		f.calls.Go(func() { f.post(t, leaving, "k") })
+		synctest.Wait()
+		f.start(2, 2*time.Minute)
+		if status := f.post(t, t.Context(), "k"); status != http.StatusCreated {
+			t.Errorf("got status %d, want 201", status)
+		}
 	})
 }
 

@@ -64,7 +64,7 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 	if w == nil {
 		return nil
 	}
-	for _, d := range splitWait(g.config.StoreTimeout, c.timeLeft()) {
+	for _, d := range splitWait(g.config.StoreTimeout, c.timeLeft(ctx)) {
 		if err := c.awaitGrant(ctx, w, d); err != nil {
 			g.turns.leave(w)
 			return fmt.Errorf("wait for a connection: %w", err)
@@ -74,7 +74,7 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 		}
 	}
 	g.turns.leave(w)
-	return fmt.Errorf("%w: the pool has no free connection: the guard may use %d of %d; raise the pool's limit or shorten the operations",
+	return fmt.Errorf("%w: the pool has no free connection (the guard may use %d of %d), or the server does not reply",
 		context.DeadlineExceeded, turnsFor(conns), conns)
 }
 
@@ -83,9 +83,9 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 //
 // The deadline of an HTTP request does not count. It also covers the handler, so a late start
 // would not save the request, and would take the spare connection from the running handlers.
-func (c *txCall) timeLeft() time.Duration {
+func (c *txCall) timeLeft(ctx context.Context) time.Duration {
 	g := c.guard
-	if polling := c.ex != nil; polling {
+	if ctx.Value(pollKey{}) != nil {
 		return g.wait - g.config.Clock.Now().Lower(c.arrived)
 	}
 	deadline, ok := c.caller.Deadline()

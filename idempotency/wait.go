@@ -101,6 +101,9 @@ func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Reque
 	return room.latest()
 }
 
+// pollKey marks the context of a claim that poll makes.
+type pollKey struct{}
+
 // poll implements waitInRoom for the member that holds room.turn.
 func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) sighting {
 	for {
@@ -113,7 +116,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 			return last
 		}
 		sent := g.config.Clock.Now()
-		claim, err := claimWithGrace(waiting, c)
+		claim, err := claimWithGrace(context.WithValue(waiting, pollKey{}, true), c)
 		room.polled = g.config.Clock.Now()
 		if err != nil {
 			c.release(waiting)
