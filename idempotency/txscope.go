@@ -42,7 +42,8 @@ const (
 	heldTwice = guardaccess.HoldMistake("called pgstore.Hold twice in one transaction, which could deadlock: " +
 		"pass all keys in one call")
 	staleSnapshot = guardaccess.HoldMistake("called pgstore.Hold under REPEATABLE READ or SERIALIZABLE, where the snapshot " +
-		"is older than the lock: set TxConfig.Isolation to sql.LevelReadCommitted")
+		"is older than the lock: if no operation of this guard relies on that level, " +
+		"set TxConfig.Isolation to sql.LevelReadCommitted")
 )
 
 // newTxScope returns the scope of an operation that starts now. The caller must run it, end
