@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -149,6 +150,15 @@ func TestInterceptorReportsEndedLeaseAsUnavailable(t *testing.T) {
 	}, connect.WithInterceptors(must(connectguard.Interceptor(s.guard, userOf))))
 	s.orderBook().check(t, serveHTTP2(t, authenticate(handler)), connect.WithGRPC(), outcome{code: connect.CodeUnavailable})
 	s.checkEffects(1, 0)
+}
+
+func TestInterceptorKeepsHandlersErrorAfterTimeout(t *testing.T) {
+	s := newMemoryService(t, idempotency.Config{ExecTimeout: 10 * time.Millisecond})
+	handler := connect.NewUnaryHandler(procedure, func(ctx context.Context, _ *connect.Request[product]) (*connect.Response[orderID], error) {
+		<-ctx.Done()
+		return nil, connect.NewError(connect.CodeDeadlineExceeded, errDeclined)
+	}, connect.WithInterceptors(must(connectguard.Interceptor(s.guard, userOf))))
+	s.orderBook().check(t, serveHTTP2(t, authenticate(handler)), connect.WithGRPC(), outcome{code: connect.CodeDeadlineExceeded})
 }
 
 func TestInterceptorRejectsDuplicateOfCallThatPanics(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
 // Interceptor returns a handler interceptor that executes a unary call once per Idempotency-Key, in
@@ -36,17 +37,18 @@ func Interceptor(guard *idempotency.Guard, user func(context.Context) string) (c
 			}
 			var response connect.AnyResponse
 			var failure error
-			var interrupted bool // by the guard, as after a lost lease
+			var lostLock bool
 			result, info, err := guard.Do(ctx, request, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 				response, failure = next(ctx, req)
-				interrupted = errors.Is(ctx.Err(), context.Canceled)
+				transactional := pgstore.TxPgx[any](ctx) != nil // with any driver
+				lostLock = transactional && errors.Is(ctx.Err(), context.Canceled)
 				if failure != nil {
 					return idempotency.Result{}, classifyFailure(failure)
 				}
 				return encodeResponse(response)
 			})
 			switch {
-			case failure != nil && !interrupted:
+			case failure != nil && !lostLock:
 				return nil, failure
 			case err != nil:
 				return nil, translateGuardError(err)
