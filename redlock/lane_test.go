@@ -370,7 +370,7 @@ func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 		far  bool
 		want []time.Duration // durations of calls started 1 ms apart
 	}{
-		{"far", true, []time.Duration{way, way, way, way, 2*way - 4*time.Millisecond}},
+		{"far", true, []time.Duration{way, way, way, way, way}},
 		{"near", false, []time.Duration{way, 2*way - time.Millisecond, 2*way - 2*time.Millisecond, 2*way - 3*time.Millisecond, 2*way - 4*time.Millisecond}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -452,15 +452,14 @@ func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
 	return c.grantingConn.Send(ctx, flight)
 }
 
-// flightGoroutines returns the number of goroutines that send flights.
+// flightGoroutines returns the number of goroutines that are sending a flight.
 func flightGoroutines() int {
 	buf := make([]byte, 1<<22)
 	return strings.Count(string(buf[:runtime.Stack(buf, true)]), "lane.(*Lane).serve.func1(")
 }
 
 // No sequence of operations puts a key in two concurrent flights. After one
-// fast reply, the lane returns to one flight at a time and one sending
-// goroutine.
+// fast reply, the lane returns to one flight at a time.
 func TestNoKeyIsInTwoFlights(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		draw, drawLatency := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
@@ -481,11 +480,11 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 			return most, len(s.inFlight)
 		}
 		ask()
-		if most, inFlight := most(); most != lane.MaxFlights || inFlight > 0 {
-			t.Errorf("got a peak of %d concurrent flights, want %d; %d still outstanding", most, lane.MaxFlights, inFlight)
+		if most, inFlight := most(); most != 4 || inFlight > 0 {
+			t.Errorf("got a peak of %d concurrent flights, want 4; %d still outstanding", most, inFlight)
 		}
-		if n := flightGoroutines(); n != lane.MaxFlights {
-			t.Errorf("%d goroutines, want %d", n, lane.MaxFlights)
+		if n := flightGoroutines(); n != 0 {
+			t.Errorf("%d goroutines, want 0", n)
 		}
 		s.mu.Lock()
 		slow := s.takes
@@ -505,8 +504,8 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		if most, _ := most(); most != 1 {
 			t.Errorf("got %d concurrent flights after a fast reply, want 1", most)
 		}
-		if n := flightGoroutines(); n != 1 {
-			t.Errorf("got %d goroutines after a fast reply, want 1", n)
+		if n := flightGoroutines(); n != 0 {
+			t.Errorf("got %d goroutines after a fast reply, want 0", n)
 		}
 	})
 }
@@ -584,10 +583,15 @@ func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
 			servers[0].Lag(10 * time.Millisecond)
 			l := newLocker(t, nodes, Config{DurableNodes: true})
 			time.Sleep(time.Second)
-			for i := range before { // each call rotates to the next sending goroutine
-				if _, err := l.Inspect(t.Context(), fmt.Sprint(i)); err != nil {
-					t.Fatal(err)
-				}
+			var earlier sync.WaitGroup
+			defer earlier.Wait()
+			for i := range before { // their flights are still outstanding
+				earlier.Go(func() {
+					if _, err := l.Inspect(t.Context(), fmt.Sprint(i)); err != nil {
+						t.Error(err)
+					}
+				})
+				time.Sleep(300 * time.Microsecond)
 			}
 			servers[0].Lose(1) // an Inspect needs no cleanup, which would also detect the failure
 			if _, err := l.Inspect(t.Context(), "lost"); err != nil {

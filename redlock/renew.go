@@ -116,7 +116,7 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 
 // maxRenewals limits concurrent renewals to twice the number of operations that
 // can be in flight to one node.
-const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
+const maxRenewals = 2 * lane.MaxOutstanding
 
 // KeepAlive renews the lease in the background after each third of its TTL, retrying
 // failures, until it ends or [Config.MaxHold] has passed. Further calls have no effect.

@@ -25,7 +25,8 @@ import "github.com/quorumlock/quorumlock/redlock/node"
 // A flightBuilder selects the operations of a flight and divides them into
 // halves.
 type flightBuilder struct {
-	seen map[string]keyState // keys changed by this flight or used by an outstanding one
+	seen map[string]keyState // keys changed by this flight
+	busy map[string]bool     // keys of the outstanding flights
 	n    int                 // number of operations accepted
 	half int                 // length of the first half; 0 if there is no second half
 
@@ -68,7 +69,7 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 	was := c.seen[op.Key]
 	next, mode := was, fencingOf(op)
 	switch {
-	case was == finished:
+	case was == finished, c.busy[op.Key]:
 		return false
 	case c.fencing[op.Kind] != either && c.fencing[op.Kind] != mode:
 		c.seen[op.Key] = finished
@@ -99,22 +100,15 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 	return true
 }
 
-// reset starts a new flight that excludes the keys of all outstanding flights.
-func (c *flightBuilder) reset(flights []flight) {
+// reset starts a new flight that excludes the keys in busy.
+func (c *flightBuilder) reset(busy map[string]bool) {
 	if c.seen == nil {
 		c.seen = make(map[string]keyState)
 	}
 	clear(c.seen)
 	clear(c.fencing[:])
 	c.n, c.half = 0, 0
-	for i := range flights {
-		if flights[i].sentAt.IsZero() {
-			continue
-		}
-		for _, other := range flights[i].calls {
-			c.seen[other.Op.Key] = finished
-		}
-	}
+	c.busy = busy
 }
 
 // appendInOrder appends the accepted calls to dst in send order: each half is

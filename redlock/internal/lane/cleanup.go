@@ -58,7 +58,7 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		acquire := g.acquire.Op
 		op := &node.Op{Kind: node.OpRelease, Key: acquire.Key, Token: acquire.Token, Fair: acquire.Fair, Shared: acquire.Shared}
-		if g.retryAt > at || len(flight) == MaxFlight || !l.builder.fits(op) {
+		if g.retryAt > at || len(flight) == l.room() || !l.builder.fits(op) {
 			return false
 		}
 		g.inCleanup = false

@@ -61,10 +61,8 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
 	calls := slices.Concat(l.queue, l.unanswered)
-	for i := range l.flights {
-		if f := &l.flights[i]; !f.sentAt.IsZero() {
-			calls = append(calls, f.calls...)
-		}
+	for _, f := range l.flights {
+		calls = append(calls, f.calls...)
 	}
 	grants := slices.Concat(l.cleanup, l.forgotten)
 	for _, c := range calls {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -140,7 +139,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	}
 	restarted := l.lastPeer.RunID != peer.RunID
 	l.replaceLink(previous, restarted, now)
-	l.far = peer.RoundTrip >= farLatency
+	l.distance = newDistance(peer.RoundTrip)
 	l.latency.Store(int64(peer.RoundTrip))
 	unidentified := peer.ID == 0 || peer.RunID == ""
 	killFailed := !restarted && previous == unkillable
@@ -151,7 +150,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	deliverReplies(failed, nil, now)
 
 	// Send the cleanup releases that are due before accepting new calls.
-	f := &l.flights[0]
+	f := new(flight)
 	for l.nextWake() == 0 {
 		l.fillFlight(conn, f)
 		if err := l.send(ctx, conn, f); err != nil {
@@ -194,87 +193,6 @@ func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, 
 		return unkillable, nil
 	}
 	return killed, err
-}
-
-// serve sends flights until the connection fails or the lane is closed and
-// drained.
-func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) error {
-	ctx, end := context.WithCancelCause(ctx)
-	var others sync.WaitGroup
-	defer others.Wait()
-	defer conn.Close()
-	defer end(nil)
-	// Each sending goroutine runs sendFlights. Any of them may send any call or
-	// detect a connection failure.
-	sendFlights := func(f *flight) error {
-		for f == &l.flights[0] || l.isFar() {
-			more, err := l.nextFlight(ctx, conn, timer, f)
-			if more {
-				err = l.send(ctx, conn, f)
-			}
-			if err != nil {
-				end(err)
-				conn.Close() // unblock the other senders
-				return context.Cause(ctx)
-			}
-			if !more {
-				return nil
-			}
-		}
-		return nil
-	}
-	others.Go(func() { l.watchForStall(ctx, conn, end) })
-	if l.isFar() {
-		for i := range l.flights[1:] {
-			others.Go(func() { sendFlights(&l.flights[1+i]) })
-		}
-	}
-	return sendFlights(&l.flights[0])
-}
-
-// nextFlight waits for calls to send and puts them in f, or leaves f empty when
-// a health check is due. It returns false if the lane is closed and drained,
-// and false with an error if ctx is done or the connection fails.
-func (l *Lane) nextFlight(ctx context.Context, conn node.Conn, timer clock.Timer, f *flight) (bool, error) {
-	select {
-	case l.sendLock <- struct{}{}:
-	case <-ctx.Done():
-		return false, context.Cause(ctx)
-	}
-	defer func() { <-l.sendLock }()
-	for {
-		if l.maySend() {
-			l.fillFlight(conn, f)
-		}
-		if len(f.calls) > 0 {
-			return true, nil
-		}
-		if l.isDrained() {
-			return false, nil
-		}
-		limit := l.nextWake()
-		woken, err := l.waitForWork(ctx, conn, timer, limit)
-		if err != nil {
-			return false, err
-		}
-		if woken || limit < IdlePing || l.nextWake() < IdlePing {
-			continue
-		}
-		l.mu.Lock()
-		l.beginFlight(f, l.Clock.Now()) // a health check can stall like any other flight
-		l.mu.Unlock()
-		return true, nil
-	}
-}
-
-// send sends one flight and processes its replies.
-func (l *Lane) send(ctx context.Context, conn node.Conn, f *flight) error {
-	err := conn.Send(ctx, f.prepare())
-	if err != nil {
-		err = fmt.Errorf("connection ended: %w", err)
-	}
-	l.finishFlight(f, err)
-	return err
 }
 
 // markConnected makes the lane accept calls and reports the node as up.

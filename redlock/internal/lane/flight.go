@@ -1,6 +1,8 @@
 package lane
 
 import (
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -8,18 +10,27 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// MaxFlight is the maximum number of operations in one flight. On a
-// high-latency link, it limits the operations per round trip, and so the number
-// of leases that can be renewed.
-const MaxFlight = 512
+const (
+	// MaxFlight is the maximum number of operations in one flight.
+	MaxFlight = 512
+	// MaxOutstanding is the maximum number of operations in all outstanding flights.
+	// On a high-latency link, it limits the operations per round trip, and so the
+	// number of leases that can be renewed.
+	MaxOutstanding = 4 * MaxFlight
+)
 
 // A flight is a batch of operations that are sent to a node together.
 type flight struct {
 	calls  []*Call
 	ops    []node.Op // copies of the calls' operations, which receive the replies
 	sent   []*node.Op
-	sentAt clock.Instant // zero unless the flight is outstanding
+	sentAt clock.Instant
+
+	overlaps bool // further flights may be built while this one is outstanding
 }
+
+// flightPool holds empty flights, so that their buffers are reused.
+var flightPool = sync.Pool{New: func() any { return new(flight) }}
 
 // prepare copies the calls' operations and returns the copies for Conn.Send.
 func (f *flight) prepare() []*node.Op {
@@ -38,32 +49,19 @@ func (f *flight) reset() {
 	f.calls, f.ops, f.sent = f.calls[:0], f.ops[:0], f.sent[:0]
 }
 
-// A low-latency node has one outstanding flight at a time, which maximizes
-// batching and adds little delay. A high-latency ("far") node has several;
-// otherwise an operation would be queued for half a round trip on average.
-//
-// A node is far if its handshake round trip took at least farLatency and no
-// flight has beaten that threshold since. Large flights are slow even on a
-// nearby node, which needs 2.5 to 5 µs per script call, so each operation in a
-// flight raises the threshold by timePerOp, twice the higher figure.
-const (
-	MaxFlights = 4 // maximum number of outstanding flights
-	farLatency = 500 * time.Microsecond
-	timePerOp  = 10 * time.Microsecond
-)
-
-func (l *Lane) isFar() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.far
-}
-
-// maySend reports whether another flight may be sent now. Only high-latency
-// nodes may have several outstanding.
+// maySend reports whether another flight may be sent now.
 func (l *Lane) maySend() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.far || !l.inFlight()
+	return l.room() > 0
+}
+
+// room returns how many operations a flight may have if it is sent now. l.mu must be held.
+func (l *Lane) room() int {
+	if len(l.flights) >= l.distance.flightLimit() {
+		return 0
+	}
+	return min(MaxFlight, MaxOutstanding-l.callsInFlight)
 }
 
 // isQuiet reports whether no flight is outstanding.
@@ -75,17 +73,15 @@ func (l *Lane) isQuiet() bool {
 
 // oldestSendTime returns when the oldest outstanding flight was sent, or zero
 // if there is none. l.mu must be held.
-func (l *Lane) oldestSendTime() (oldestSendTime clock.Instant) {
-	for i := range l.flights { // do not copy the flight: l.mu guards only sentAt
-		if at := l.flights[i].sentAt; !at.IsZero() && (oldestSendTime.IsZero() || oldestSendTime.Lower(at) > 0) {
-			oldestSendTime = at
-		}
+func (l *Lane) oldestSendTime() clock.Instant {
+	if !l.inFlight() {
+		return clock.Instant{}
 	}
-	return oldestSendTime
+	return l.flights[0].sentAt
 }
 
 // inFlight reports whether a flight is outstanding. l.mu must be held.
-func (l *Lane) inFlight() bool { return !l.oldest.IsZero() }
+func (l *Lane) inFlight() bool { return len(l.flights) > 0 }
 
 // oldestFlightAge returns the age of the oldest outstanding flight, or 0 if
 // there is none. l.mu must be held.
@@ -93,7 +89,7 @@ func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
 	}
-	return now.Lower(l.oldest)
+	return now.Lower(l.oldestSendTime())
 }
 
 // fillFlight builds the next flight in f from the cleanup releases that are
@@ -105,12 +101,13 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.builder.reset(l.flights[:])
+	l.builder.reset(l.busyKeys)
 	l.filling = l.fillCleanup(l.filling[:0], at)
 	clear(l.backlog)
+	room := l.room()
 	rest := l.queue[:0]
 	for i, c := range l.queue {
-		if len(l.filling) == MaxFlight {
+		if len(l.filling) == room {
 			rest = append(rest, l.queue[i:]...)
 			break
 		}
@@ -146,7 +143,13 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 // held.
 func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	f.sentAt = now
-	l.oldest = l.oldestSendTime()
+	f.overlaps = l.distance.far
+	if f.overlaps {
+		for _, c := range f.calls {
+			l.busyKeys[c.Op.Key] = true
+		}
+	}
+	l.flights = append(l.flights, f)
 	if l.unwatched {
 		l.unwatched = false
 		l.wakeStallWatcher()
@@ -161,16 +164,13 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	l.mu.Lock()
 	latency := now.Lower(f.sentAt)
 	l.latency.Store(int64(latency))
-	farThreshold := farLatency + time.Duration(len(f.calls))*timePerOp
-	if latency < farThreshold {
-		l.far = false
-	}
-	f.sentAt = clock.Instant{}
-	l.oldest = l.oldestSendTime()
+	l.distance.observe(latency, len(f.calls))
+	l.flights = slices.DeleteFunc(l.flights, func(other *flight) bool { return other == f })
 	l.callsInFlight -= len(f.calls)
 	l.served = l.served || err == nil
 	completed := f.calls[:0]
 	for i, c := range f.calls {
+		delete(l.busyKeys, c.Op.Key)
 		reply := &f.ops[i].Reply
 		if reply.Vote == quorum.Pending {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}

@@ -14,8 +14,7 @@
 // counted.
 //
 // Lock order: Lane.mu may be acquired while holding mutexes of other packages,
-// and no mutex is acquired while holding it. Lane.sendLock, which guards the
-// flight being built, is acquired before Lane.mu.
+// and no mutex is acquired while holding it.
 package lane
 
 import (
@@ -63,11 +62,11 @@ type Lane struct {
 	withdrawn     int            // number of withdrawn calls still in queue
 	backlog       map[string]int // for each key, the exclusive acquires that did not fit in the last flight
 	state         state
-	reason        error // why the lane is rejecting calls
-	flights       [MaxFlights]flight
-	oldest        clock.Instant // send time of the oldest outstanding flight, or zero
-	callsInFlight int           // number of calls in outstanding flights
-	far           bool          // the node has high latency, so flights may overlap
+	reason        error           // why the lane is rejecting calls
+	flights       []*flight       // the outstanding ones, oldest first
+	busyKeys      map[string]bool // keys of the outstanding flights that others may overlap
+	callsInFlight int             // number of calls in outstanding flights
+	distance      distance        // of the node, on the most recent connection
 	cleanup       []*Grant
 	link          *link  // the most recent connection
 	closing       bool   // Close has been called
@@ -95,10 +94,8 @@ type Lane struct {
 	// These fields are owned by the goroutine that calls Run.
 	lastPeer  node.Peer // peer of the most recent connection
 	successor node.Conn // next connection, opened while a reply was overdue
-
-	sendLock chan struct{} // capacity 1; held while building a flight; guards the fields below
-	builder  flightBuilder
-	filling  []*Call
+	filling   []*Call   // buffer of fillFlight
+	builder   flightBuilder
 }
 
 // Config holds the settings of a [Lane].
@@ -199,9 +196,9 @@ func New(n node.Node, c Config) *Lane {
 		lostAt:     now,
 		minTimeout: c.Late,
 		backlog:    make(map[string]int),
+		busyKeys:   make(map[string]bool),
 		wake:       make(chan struct{}, 1),
 		stallWake:  make(chan struct{}, 1),
-		sendLock:   make(chan struct{}, 1),
 		link:       &link{server: &server{}}, // placeholder until the first connection
 	}
 }
@@ -436,9 +433,12 @@ func (l *Lane) Adopt(c *Call, now clock.Instant) {
 }
 
 // wakeUp wakes the lane's goroutine.
-func (l *Lane) wakeUp() {
+func (l *Lane) wakeUp() { signal(l.wake) }
+
+// signal sends on c, which has capacity 1, unless it is full.
+func signal(c chan<- struct{}) {
 	select {
-	case l.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

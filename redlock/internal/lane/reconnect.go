@@ -97,7 +97,6 @@ const idleWatchDelay = 20 * time.Millisecond
 
 // waitForWork waits up to limit for the lane to be woken, and reports whether
 // it was. It returns an error if the connection fails or ctx is done.
-// l.sendLock must be held.
 func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
 	if limit <= 0 {
 		return false, context.Cause(ctx)
@@ -206,12 +205,7 @@ func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 }
 
 // wakeStallWatcher ends the current or next pause of watchForStall.
-func (l *Lane) wakeStallWatcher() {
-	select {
-	case l.stallWake <- struct{}{}:
-	default:
-	}
-}
+func (l *Lane) wakeStallWatcher() { signal(l.stallWake) }
 
 // untilOverdue returns the send time of the oldest outstanding flight and the
 // delay until the next check, which is not positive if the reply is overdue.
@@ -225,7 +219,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	oldest = l.oldest
+	oldest = l.oldestSendTime()
 	l.unwatched = oldest.IsZero()
 	if l.unwatched {
 		return oldest, 0
@@ -247,7 +241,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.inFlight() && sentAt.Lower(l.oldest) >= 0
+	return l.inFlight() && sentAt.Lower(l.oldestSendTime()) >= 0
 }
 
 // replaceLink records whether the previous connection's commands may still run,

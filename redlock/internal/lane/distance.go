@@ -1,0 +1,53 @@
+package lane
+
+import "time"
+
+// A nearby node has one outstanding flight at a time, which maximizes batching and
+// adds little delay. A far node has several; otherwise an operation would be queued
+// for half a round trip on average. Each flight costs system calls on both ends, so
+// their number grows with the round trip, and their rate stays bounded.
+const (
+	MaxFlights = 32 // maximum number of outstanding flights
+
+	minFarFlights = 4                      // number of flights that every far node may have
+	timePerFlight = 250 * time.Microsecond // share of the round trip that allows one flight
+
+	farLatency = 500 * time.Microsecond // round trip from which a node is far
+	// Large flights are slow even on a nearby node, which needs 2.5 to 5 µs per script
+	// call. Each operation therefore raises the threshold by twice the higher figure.
+	timePerOp = 10 * time.Microsecond
+)
+
+// A distance decides, from the latencies on a connection, how many flights may be outstanding.
+type distance struct {
+	roundTrip time.Duration // the shortest so far
+	far       bool
+}
+
+// newDistance returns the distance for a connection whose handshake had the given round trip.
+func newDistance(roundTrip time.Duration) distance {
+	return distance{roundTrip: roundTrip, far: roundTrip >= farLatency}
+}
+
+// observe records the latency of a flight with the given number of operations.
+//
+// The node counts as nearby once its work can explain a flight's latency. It becomes far
+// again when a flight is too small to explain even the shortest round trip. A nearby node
+// therefore never becomes far by being slow.
+func (d *distance) observe(latency time.Duration, operations int) {
+	d.roundTrip = min(d.roundTrip, latency)
+	threshold := farLatency + time.Duration(operations)*timePerOp
+	if latency < threshold {
+		d.far = false
+	} else if d.roundTrip >= threshold {
+		d.far = true
+	}
+}
+
+// flightLimit returns how many flights may be outstanding.
+func (d *distance) flightLimit() int {
+	if !d.far {
+		return 1
+	}
+	return int(min(max(d.roundTrip/timePerFlight, minFarFlights), MaxFlights))
+}
