@@ -168,3 +168,22 @@ func TestRecreatedClusterIsFoundThroughSeeds(t *testing.T) {
 		}
 	}
 }
+
+// One seed in three cannot tell a recreated cluster from another one.
+func TestClusterRecreatedOnFewerAddressesNeedsRestart(t *testing.T) {
+	ctx := scenario(t)
+	c := startCluster(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: never})
+	cfg, n := bestEffortConfig(prefix), fromURL(t, c.url())
+	l := newLocker(t, cfg, n)
+	lockOnce(ctx, t, l)
+	closeLocker(l)
+	for _, s := range c.Members()[1:] {
+		must(t, s.Kill())
+	}
+	admin := connect(t, c.Members()[0])
+	must(t, admin.FlushAll(ctx).Err())
+	must(t, admin.ClusterResetHard(ctx).Err())
+	must(t, admin.ClusterAddSlotsRange(ctx, 0, 16383).Err())
+	checkRefused(ctx, t, cfg, n, "another cluster", "stop its old servers and restart this process")
+	lockOnce(ctx, t, newLocker(t, cfg, fromURL(t, c.url())))
+}

@@ -68,6 +68,9 @@ func Of(err error) Kind {
 	return State
 }
 
+// RejectsCommand reports whether err means that the command is denied or unknown.
+func RejectsCommand(err error) bool { return Of(err) == Command || Of(err) == Unknown }
+
 // ErrNoTLS reports that a server accepted the connection but did not complete
 // the TLS handshake.
 var ErrNoTLS = errors.New("no reply to the TLS handshake")

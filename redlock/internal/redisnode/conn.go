@@ -27,6 +27,8 @@ type redisConn struct {
 	socket      *handshakeConn
 	raw         *rawSocket // nil if requests must go through socket
 	watch       *hostWatch // nil if the connection does not follow a host name
+	background  background
+	opts        *redis.Options // with which the connection was opened
 	addr        string
 	keys        keyspace
 	peer        node.Peer
@@ -68,7 +70,7 @@ func (c *redisConn) Gather() { runtime.Gosched() }
 // Close implements [node.Conn].
 func (c *redisConn) Close() error {
 	err := c.socket.Close() // interrupts calls in progress
-	c.watch.stop()
+	c.background.stop()
 	c.credentials.close()
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -94,7 +96,7 @@ func (c *redisConn) Send(_ context.Context, flight []*node.Op) error { return c.
 // send executes flight, followed by last unless that is nil. It ends the connection if
 // the host name has moved.
 func (c *redisConn) send(flight []*node.Op, last *probe) error {
-	c.watch.start()
+	c.background.start()
 	moved := c.watch.move()
 	if moved == nil {
 		return c.sendFlight(flight, last)

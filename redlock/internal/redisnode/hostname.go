@@ -91,17 +91,14 @@ func remoteAddr(socket net.Conn) netip.AddrPort {
 
 func normalizeIP(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
-// A hostWatch repeats the lookup of one connection's host name. Its methods start, stop
-// and move do nothing if it is nil.
+// A hostWatch repeats the lookup of one connection's host name.
 type hostWatch struct {
 	node *redisNode
 	conn *redisConn
 	host string
 
-	once    sync.Once
-	running sync.WaitGroup
-	ctx     context.Context // canceled by stop, or with a *movedError
-	cancel  context.CancelCauseFunc
+	ctx    context.Context // canceled when the connection is closed, or with a *movedError
+	cancel context.CancelCauseFunc
 
 	// Only run uses the fields below.
 	reported bool         // the failure of the current move has been reported
@@ -109,7 +106,7 @@ type hostWatch struct {
 	same     []netip.Addr // addresses that lead to the connection's server, starting with its own
 }
 
-// newHostWatch returns a watch for c, whose dialer t has traced, or nil if c needs none.
+// newHostWatch adds a watch to c, whose dialer t has traced. It returns nil if c needs none.
 func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
 	if !n.mode.AllowsFailover() {
 		return nil
@@ -121,27 +118,11 @@ func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
 	}
 	w := &hostWatch{node: n, conn: c, host: host, listed: listed, same: []netip.Addr{remote.Addr()}}
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
+	c.background.add(w.run)
 	return w
 }
 
-// start begins the lookups, unless start or stop has been called. Only a lane's calls
-// lead here, so the connections of Init, Audit and subscriptions make no lookups.
-func (w *hostWatch) start() {
-	if w != nil {
-		w.once.Do(func() { w.running.Go(w.run) })
-	}
-}
-
-// stop ends the lookups and waits for their goroutine.
-func (w *hostWatch) stop() {
-	if w != nil {
-		w.once.Do(func() {})
-		w.cancel(nil)
-		w.running.Wait()
-	}
-}
-
-// move returns the move that w has found, or nil.
+// move returns the move that w has found, or nil. w may be nil.
 func (w *hostWatch) move() *movedError {
 	if w == nil || w.ctx.Err() == nil {
 		return nil
@@ -150,7 +131,8 @@ func (w *hostWatch) move() *movedError {
 	return moved
 }
 
-func (w *hostWatch) run() {
+func (w *hostWatch) run(ctx context.Context) {
+	defer context.AfterFunc(ctx, func() { w.cancel(nil) })()
 	if !w.listed {
 		w.hasLeft() // the first answer must precede the move
 	}

@@ -11,10 +11,10 @@ import (
 // Idle blocks until the connection ends or ctx is done. It returns the
 // connection's error in the first case and nil in the second. See [node.Conn].
 func (c *redisConn) Idle(ctx context.Context) error {
+	c.background.start()
 	if c.watch == nil {
 		return c.waitForFailure(ctx)
 	}
-	c.watch.start()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.watch.ctx, cancel)()

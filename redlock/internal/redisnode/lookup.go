@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -98,11 +97,11 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 // isStandalone reports whether the server has said that it is not in cluster mode.
 func (c *redisConn) isStandalone() bool { return c.peer.RunID != "" && c.peer.ClusterNodes == 0 }
 
-// readSlotMap returns the master of c's keys and the cluster's members, or nothing if the
-// server does not list them. resolve converts the server's addresses.
-func (c *redisConn) readSlotMap(ctx context.Context, addr string, resolve func(addr, replied string) string) (master string, _ memberList) {
+// readSlotMap returns the master of c's keys and the cluster's members, if the server lists
+// them. resolve converts the server's addresses.
+func (c *redisConn) readSlotMap(ctx context.Context, addr string, resolve func(addr, replied string) string) (master string, _ memberList, _ error) {
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
-	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
+	slots, err := c.conn.ClusterSlots(ctx).Result()
 	members, own := memberList{}, keyname.Slot(c.keys.slotKey())
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
@@ -112,13 +111,13 @@ func (c *redisConn) readSlotMap(ctx context.Context, addr string, resolve func(a
 			master = resolve(slot.Nodes[0].Addr, addr)
 		}
 	}
-	return master, members
+	return master, members, err
 }
 
 // locateKey finds the master of key from the redirection of a read, or that of a shard
 // from the slot map. c is connected to the cluster member at addr.
 func (c *redisConn) locateKey(ctx context.Context, addr, key string, resolve func(addr, replied string) string) (string, memberList, error) {
-	listed, members := c.readSlotMap(ctx, addr, resolve)
+	listed, members, _ := c.readSlotMap(ctx, addr, resolve) // if it is denied, the seeds have to do
 	// A cluster rejects reads while it replaces any master. A lookup that depended on them
 	// would go on to ask the failed server, and keep a healthy shard waiting for it.
 	if listed != "" && c.keys.IsShard() {
@@ -145,6 +144,7 @@ type directory struct {
 	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, err error)
 
 	members atomic.Value // the latest memberList that was believed, if any
+	earlier atomic.Value // the earlierList that preceded it, if any
 }
 
 // options returns the options for a connection to the server at addr.
@@ -174,34 +174,6 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 	return &opts, nil
 }
 
-// A memberList maps the addresses of a cluster's members to their node IDs.
-type memberList map[string]string
-
-// recognize returns how many of members d knows by their node IDs, and whether they are the
-// same cluster. If so, it remembers them. An empty list contradicts nothing.
-//
-// A former member's address may lead to another cluster, and a cluster has no ID of its own.
-// One shared ID is not enough, because a member can take its ID along when it leaves. Half of
-// both lists is enough. So are most of the known members, however many others are listed,
-// because CLUSTER SLOTS omits a replica until it has copied something.
-func (d *directory) recognize(members memberList) (shared int, same bool) {
-	known, _ := d.members.Load().(memberList)
-	ids := slices.Collect(maps.Values(known))
-	for _, id := range members {
-		if slices.Contains(ids, id) {
-			shared++
-		}
-	}
-	mostRemain := shared > 1 && 2*shared > len(known)
-	same = len(known) == 0 || len(members) == 0 || mostRemain || 2*shared >= max(len(known), len(members))
-	if same && len(members) > 0 {
-		d.members.Store(members)
-	}
-	return shared, same
-}
-
-var errOtherCluster = errors.New("server belongs to another cluster: check the configuration for outdated addresses")
-
 // lookupStagger is how long a lookup waits for one server before it also asks the
 // next.
 const lookupStagger = 50 * time.Millisecond
@@ -217,8 +189,7 @@ const lookupStagger = 50 * time.Millisecond
 // For a node from a client, it leaves unfinished queries to end by themselves, because
 // the application's Dialer and OnConnect would see their cancellation as a failure.
 func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duration) (string, error) {
-	known, _ := d.members.Load().(memberList)
-	cached, others := d.cachedMembers(), slices.AppendSeq(slices.Clone(d.seeds), maps.Keys(known))
+	cached, others := d.cachedMembers(), slices.Concat(d.seeds, d.knownAddrs())
 	others = slices.Compact(slices.Sorted(slices.Values(others)))
 	others = slices.DeleteFunc(others, func(addr string) bool { return slices.Contains(cached, addr) })
 	random.Shuffle(cached)
@@ -270,7 +241,7 @@ func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duratio
 	if familiar || renewed.master == "" {
 		return "", failure
 	}
-	d.members.Store(renewed.members)
+	d.remember(renewed.members, false)
 	return renewed.master, nil
 }
 

@@ -3,6 +3,7 @@ package redisnode
 import (
 	"context"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,6 +45,48 @@ func TestClusterIsRecognizedByNodeIDs(t *testing.T) {
 		if _, got := d.recognize(listMembers(tt.listed)); got != tt.want {
 			t.Errorf("%s: recognized %q after %q: %v, want %v", tt.name, tt.listed, tt.known, got, tt.want)
 		}
+	}
+}
+
+func TestClusterIsRecognizedAfterMasterListedOnlyItself(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		known   string
+		watched string   // what the connected master has listed since, if anything
+		lookups []string // what lookups find afterward
+		want    bool     // for the last of them
+	}{
+		{"promoted master learns of its replicas", "Aab", "", []string{"Aa", "a", "a", "Aab"}, true},
+		{"promoted master joins another cluster", "Aa", "", []string{"a", "123a"}, false},
+		{"replaced master claims the slots", "Aa", "", []string{"a", "A"}, false},
+		{"master without its replicas", "Aab", "A", []string{"A"}, true},
+		{"absent replicas return", "Aab", "A", []string{"A", "Aab"}, true},
+		{"absent replica takes over", "Aa", "A", []string{"a"}, true},
+		{"master claims the slots after that", "Aa", "A", []string{"a", "A"}, false},
+		{"absent replica joins another cluster", "Aa", "A", []string{"123a"}, false},
+		{"absent replicas were replaced", "Aab", "A", []string{"Ac", "ab"}, false},
+	} {
+		var d directory
+		d.recognize(listMembers(tt.known))
+		if tt.watched != "" {
+			d.remember(listMembers(tt.watched), true)
+		}
+		var got bool
+		for _, listed := range tt.lookups {
+			_, got = d.recognize(listMembers(listed))
+		}
+		if got != tt.want {
+			t.Errorf("%s: recognized: %v, want %v", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestLookupAsksAbsentReplicas(t *testing.T) {
+	var d directory
+	d.recognize(listMembers("Aa"))
+	d.remember(listMembers("A"), true)
+	if addrs := d.knownAddrs(); !slices.Contains(addrs, "a.invalid:6379") {
+		t.Errorf("got %q, want the replica among them", addrs)
 	}
 }
 

@@ -117,10 +117,12 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 	if err == nil && n.discovery == viaCluster {
 		// Until they replace a failed master, the members name its address, whoever has it now.
 		// The real master may list only some of them, if it has yet to learn of new replicas.
-		_, members := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
+		_, members, listErr := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
 		if shared, same := n.directory.recognize(members); !same && shared < len(members) {
 			c.Close()
 			err = errOtherCluster
+		} else if hasOwnRunID(c.peer) && !rediserr.RejectsCommand(listErr) {
+			c.watchMembers(n.directory)
 		}
 	}
 	if err != nil {
@@ -139,6 +141,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, mode: n.mode, flagKey: n.flagKey, discovery: n.discovery}
+	c.opts = opts
 	c.addr = opts.Addr
 	c.keys = n.keys
 	c.opened = time.Now()

@@ -34,7 +34,7 @@ func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
 		_, subscribed := c.socket.values.readMessage()
 		return cmp.Or(published, subscribed)
 	})
-	if kind := rediserr.Of(err); kind == rediserr.Command || kind == rediserr.Unknown || kind == rediserr.Key {
+	if rediserr.RejectsCommand(err) || rediserr.Of(err) == rediserr.Key {
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	return err

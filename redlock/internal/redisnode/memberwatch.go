@@ -1,0 +1,81 @@
+package redisnode
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+)
+
+// memberInterval is the time between two questions of a memberWatch.
+const memberInterval = 10 * time.Second
+
+// A memberWatch keeps asking a connection's master for its cluster's members. All the others
+// can be replaced while that connection lasts, and the next lookup must recognize them.
+//
+// It asks on a second connection, so that its failures cannot affect a lease. That stays open,
+// because a TLS handshake for each question would burden the server.
+type memberWatch struct {
+	directory *directory
+	server    *redisNode // leads to the address of locking, without a lookup
+	locking   *redisConn // the node's own connection
+	asking    *redisConn // the second connection, or nil
+}
+
+// watchMembers makes c keep d's members current once it carries locks.
+func (c *redisConn) watchMembers(d *directory) {
+	w := &memberWatch{directory: d, server: newNode(c.opts), locking: c}
+	c.background.add(func(ctx context.Context) { w.run(ctx, memberInterval) })
+}
+
+// run asks until ctx is done or the server denies the question.
+func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
+	defer w.disconnect()
+	var err error
+	for !rediserr.RejectsCommand(err) && clock.Sleep(ctx, clock.System{}, interval) == nil {
+		wasOpen := w.asking != nil
+		err = w.refresh(ctx)
+		if wasOpen && w.asking == nil { // a server or firewall may drop idle connections
+			err = w.refresh(ctx)
+		}
+	}
+}
+
+// refresh asks once. It believes only the process that has the locks, while that serves their
+// slot: otherwise the address, or the process itself, may belong to another cluster by now.
+func (w *memberWatch) refresh(ctx context.Context) error {
+	if w.asking == nil {
+		conn, err := w.server.Connect(ctx, w.locking.limit)
+		if err != nil {
+			return err
+		}
+		w.asking = conn.(*redisConn)
+	}
+	c := w.asking
+	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
+	_, members, err := c.readSlotMap(ctx, c.addr, redisaddr.ResolveMember)
+	if rediserr.RejectsCommand(err) {
+		return err
+	}
+	if err != nil || c.peer.RunID != w.locking.peer.RunID {
+		w.disconnect()
+		return err
+	}
+	if err := c.conn.PTTL(ctx, w.locking.keys.slotKey()).Err(); err != nil || len(members) == 0 {
+		return err
+	}
+	w.directory.remember(members, true)
+	if len(members) == 1 && parseInfo(c.conn.ClusterInfo(ctx).Val())["cluster_known_nodes"] == "1" {
+		w.directory.earlier.Store(earlierList{}) // the others were removed, and will not return
+	}
+	return nil
+}
+
+func (w *memberWatch) disconnect() {
+	if w.asking != nil {
+		w.asking.Close()
+		w.asking = nil
+	}
+}
