@@ -49,13 +49,6 @@ func (f *flight) reset() {
 	f.calls, f.ops, f.sent = f.calls[:0], f.ops[:0], f.sent[:0]
 }
 
-// maySend reports whether another flight may be sent now.
-func (l *Lane) maySend() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.room() > 0
-}
-
 // room returns how many operations a flight may have if it is sent now. l.mu must be held.
 func (l *Lane) room() int {
 	if len(l.flights) >= l.distance.flightLimit() {
@@ -71,15 +64,6 @@ func (l *Lane) isQuiet() bool {
 	return !l.inFlight()
 }
 
-// oldestSendTime returns when the oldest outstanding flight was sent, or zero
-// if there is none. l.mu must be held.
-func (l *Lane) oldestSendTime() clock.Instant {
-	if !l.inFlight() {
-		return clock.Instant{}
-	}
-	return l.flights[0].sentAt
-}
-
 // inFlight reports whether a flight is outstanding. l.mu must be held.
 func (l *Lane) inFlight() bool { return len(l.flights) > 0 }
 
@@ -89,7 +73,7 @@ func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
 	}
-	return now.Lower(l.oldestSendTime())
+	return now.Lower(l.flights[0].sentAt)
 }
 
 // fillFlight builds the next flight in f from the cleanup releases that are

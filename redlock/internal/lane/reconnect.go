@@ -219,11 +219,11 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	oldest = l.oldestSendTime()
-	l.unwatched = oldest.IsZero()
+	l.unwatched = !l.inFlight()
 	if l.unwatched {
-		return oldest, 0
+		return clock.Instant{}, 0
 	}
+	oldest = l.flights[0].sentAt
 	callerLimit := l.Late / 2
 	if !l.cannotKill {
 		callerLimit = min(callerLimit, max(l.minTimeout/2, minProbeDelay))
@@ -241,7 +241,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.inFlight() && sentAt.Lower(l.oldestSendTime()) >= 0
+	return l.inFlight() && sentAt.Lower(l.flights[0].sentAt) >= 0
 }
 
 // replaceLink records whether the previous connection's commands may still run,

@@ -29,11 +29,12 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	}
 	others.Go(func() { l.watchForStall(ctx, conn, end) })
 	for ctx.Err() == nil {
-		if !l.maySend() {
+		gap, full := l.flightGap()
+		if full {
 			<-finished
 			continue
 		}
-		if clock.Sleep(ctx, l.Clock, l.flightGap()) != nil {
+		if clock.Sleep(ctx, l.Clock, gap) != nil {
 			break
 		}
 		f, err := l.nextFlight(ctx, conn, timer)
@@ -52,20 +53,22 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	return context.Cause(ctx)
 }
 
-// flightGap returns how long to wait before the next flight.
+// flightGap returns how long to wait before the next flight, or reports that the lane is
+// full until an outstanding one ends.
 //
 // A busy lane would otherwise use up its flights early in each round trip, and then queue
 // calls for the rest of it. Once half of MaxFlights are outstanding, the others are
 // therefore spread over the time until the oldest is due.
-func (l *Lane) flightGap() time.Duration {
+func (l *Lane) flightGap() (gap time.Duration, full bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	unused := l.distance.flightLimit() - len(l.flights)
-	if len(l.flights) < MaxFlights/2 || unused <= 0 {
-		return 0
+	full = l.room() == 0
+	if full || len(l.flights) < MaxFlights/2 {
+		return 0, full
 	}
+	unused := l.distance.flightLimit() - len(l.flights)
 	untilReply := l.distance.roundTrip - l.oldestFlightAge(l.Clock.Now())
-	return untilReply / time.Duration(unused+1)
+	return untilReply / time.Duration(unused+1), false
 }
 
 // nextFlight waits for calls to send and returns them as an outstanding flight, which is
