@@ -182,6 +182,7 @@ func (c *conn) askLocked(r *request, limit time.Duration) error {
 	if len(c.inFlight) > 0 && c.ended == nil {
 		w.beside++
 		c.checkKeys(r)
+		c.checkDepth()
 	}
 	c.inFlight = append(c.inFlight, r)
 	if c.ended != nil {
@@ -215,6 +216,9 @@ func (c *conn) fail(why error) {
 func (c *conn) end(why error) {
 	if c.ended == nil {
 		close(c.over)
+		if len(c.inFlight) == maxBatches {
+			c.link.client.world.count("full pipeline broken")
+		}
 	}
 	if c.ended == nil || why == errHungUp {
 		c.ended = why
@@ -280,6 +284,19 @@ func (c *conn) checkKeys(r *request) {
 				}
 			}
 		}
+	}
+}
+
+// maxBatches is the number of batches that a Locker may have in flight on one connection.
+const maxBatches = 32
+
+// checkDepth checks that there is room for one more batch in flight.
+func (c *conn) checkDepth() {
+	w, depth := c.link.client.world, len(c.inFlight)+1
+	if depth == maxBatches {
+		w.count("full pipeline")
+	} else if depth > maxBatches {
+		w.violates("%s has %d batches in flight to %s", c.link.client.name, depth, c.link.node.name)
 	}
 }
 

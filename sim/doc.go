@@ -70,6 +70,9 @@
 // The last two make a client miss a loss of data, and set Config.BestEffort; see Strict
 // and BestEffort.
 //
+// TestSwarmDistant runs fewer and larger plans. Its clients have enough workers, and are
+// far enough from the nodes, to have 32 batches in flight when a connection breaks.
+//
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.
 //

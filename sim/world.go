@@ -39,6 +39,7 @@ const (
 	forSchedule
 	forAbsence
 	forBestEffort
+	forPipeline
 )
 
 // Ranks order events that are due in the same nanosecond.
