@@ -24,11 +24,6 @@ type distance struct {
 	far       bool
 }
 
-// newDistance returns the distance for a connection whose handshake had the given round trip.
-func newDistance(roundTrip time.Duration) distance {
-	return distance{roundTrip: roundTrip, far: roundTrip >= farLatency}
-}
-
 // observe records the latency of a flight with the given number of operations.
 //
 // The node counts as nearby once its work can explain a flight's latency. It becomes far

@@ -10,14 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-const (
-	// MaxFlight is the maximum number of operations in one flight.
-	MaxFlight = 512
-	// MaxOutstanding is the maximum number of operations in all outstanding flights.
-	// On a high-latency link, it limits the operations per round trip, and so the
-	// number of leases that can be renewed.
-	MaxOutstanding = 4 * MaxFlight
-)
+// MaxFlight is the maximum number of operations in one flight.
+const MaxFlight = 512
+
+// MaxOutstanding is the maximum number of operations in all outstanding flights. On a
+// high-latency link, it limits the operations per round trip, and so the number of
+// leases that can be renewed.
+const MaxOutstanding = 4 * MaxFlight
 
 // A flight is a batch of operations that are sent to a node together.
 type flight struct {

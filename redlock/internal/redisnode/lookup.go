@@ -143,8 +143,9 @@ type directory struct {
 	// members of that server's cluster.
 	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, err error)
 
-	members atomic.Value // the latest memberList that was believed, if any
-	earlier atomic.Value // the earlierList that preceded it, if any
+	members  atomic.Value // the latest memberList that was believed, if any
+	earlier  atomic.Value // the earlierList that preceded it, if any
+	masterID atomic.Value // node ID of the master that was last connected to, if any
 }
 
 // options returns the options for a connection to the server at addr.
@@ -241,7 +242,7 @@ func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duratio
 	if familiar || renewed.master == "" {
 		return "", failure
 	}
-	d.remember(renewed.members, false)
+	d.remember(renewed.members)
 	return renewed.master, nil
 }
 

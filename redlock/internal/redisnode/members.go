@@ -31,13 +31,13 @@ func compareMembers(known, members memberList) (shared int, same bool) {
 	return shared, same
 }
 
-// An earlierList holds the members that were known before a master listed only itself. It does
-// that just after its promotion, and while its replicas are unreachable. Its one ID would not
-// be enough to recognize the cluster once they return.
+// An earlierList holds the members that were known before a list named only a master. That
+// happens just after a promotion, and while the replicas are unreachable or out of sync. One
+// node ID would not be enough to recognize the cluster when the replicas return.
 type earlierList struct {
 	members memberList
-	// mayTakeOver reports that they are the master's absent replicas. Otherwise they may
-	// include the master that it has replaced, which must not be believed on its own.
+	// mayTakeOver reports that the master has not changed, so the others are its replicas.
+	// Otherwise they include a replaced master, which may still claim the slots.
 	mayTakeOver bool
 }
 
@@ -52,18 +52,20 @@ func (d *directory) recognize(members memberList) (shared int, same bool) {
 		shared, same = compareMembers(earlier.members, members)
 	}
 	if same && len(members) > 0 {
-		d.remember(members, false)
+		d.remember(members)
 	}
 	return shared, same
 }
 
-// remember replaces the known members. fromMaster indicates that a memberWatch has read them.
-func (d *directory) remember(members memberList, fromMaster bool) {
+// remember replaces the known members.
+func (d *directory) remember(members memberList) {
 	previous, _ := d.members.Swap(members).(memberList)
 	if len(members) > 1 {
 		d.earlier.Store(earlierList{})
 	} else if !maps.Equal(previous, members) {
-		d.earlier.Store(earlierList{previous, fromMaster})
+		master, _ := d.masterID.Load().(string)
+		sameMaster := slices.Contains(slices.Collect(maps.Values(members)), master)
+		d.earlier.Store(earlierList{members: previous, mayTakeOver: sameMaster})
 	}
 }
 

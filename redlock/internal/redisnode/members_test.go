@@ -62,14 +62,16 @@ func TestClusterIsRecognizedAfterMasterListedOnlyItself(t *testing.T) {
 		{"master without its replicas", "Aab", "A", []string{"A"}, true},
 		{"absent replicas return", "Aab", "A", []string{"A", "Aab"}, true},
 		{"absent replica takes over", "Aa", "A", []string{"a"}, true},
+		{"replica omits itself before it takes over", "Aa", "", []string{"A", "a"}, true},
 		{"master claims the slots after that", "Aa", "A", []string{"a", "A"}, false},
 		{"absent replica joins another cluster", "Aa", "A", []string{"123a"}, false},
 		{"absent replicas were replaced", "Aab", "A", []string{"Ac", "ab"}, false},
 	} {
 		var d directory
 		d.recognize(listMembers(tt.known))
+		d.masterID.Store("A")
 		if tt.watched != "" {
-			d.remember(listMembers(tt.watched), true)
+			d.remember(listMembers(tt.watched))
 		}
 		var got bool
 		for _, listed := range tt.lookups {
@@ -84,7 +86,8 @@ func TestClusterIsRecognizedAfterMasterListedOnlyItself(t *testing.T) {
 func TestLookupAsksAbsentReplicas(t *testing.T) {
 	var d directory
 	d.recognize(listMembers("Aa"))
-	d.remember(listMembers("A"), true)
+	d.masterID.Store("A")
+	d.remember(listMembers("A"))
 	if addrs := d.knownAddrs(); !slices.Contains(addrs, "a.invalid:6379") {
 		t.Errorf("got %q, want the replica among them", addrs)
 	}

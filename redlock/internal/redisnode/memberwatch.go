@@ -66,7 +66,7 @@ func (w *memberWatch) refresh(ctx context.Context) error {
 	if err := c.conn.PTTL(ctx, w.locking.keys.slotKey()).Err(); err != nil || len(members) == 0 {
 		return err
 	}
-	w.directory.remember(members, true)
+	w.directory.remember(members)
 	if len(members) == 1 && parseInfo(c.conn.ClusterInfo(ctx).Val())["cluster_known_nodes"] == "1" {
 		w.directory.earlier.Store(earlierList{}) // the others were removed, and will not return
 	}

@@ -32,6 +32,7 @@ func startWatchedMaster(t *testing.T) (*redisproc.TestServer, *memberWatch) {
 	w := &memberWatch{directory: new(directory), server: n, locking: c}
 	t.Cleanup(w.disconnect)
 	w.directory.recognize(listMembers("ab"))
+	w.directory.masterID.Store(s.Do("cluster", "myid"))
 	return s, w
 }
 

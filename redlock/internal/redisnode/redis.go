@@ -117,11 +117,12 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 	if err == nil && n.discovery == viaCluster {
 		// Until they replace a failed master, the members name its address, whoever has it now.
 		// The real master may list only some of them, if it has yet to learn of new replicas.
-		_, members, listErr := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
+		listed, members, listErr := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
 		if shared, same := n.directory.recognize(members); !same && shared < len(members) {
 			c.Close()
 			err = errOtherCluster
 		} else if hasOwnRunID(c.peer) && !rediserr.RejectsCommand(listErr) {
+			n.directory.masterID.Store(members[listed])
 			c.watchMembers(n.directory)
 		}
 	}
