@@ -221,7 +221,7 @@ func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duratio
 		select {
 		case <-stagger:
 		case a := <-answers:
-			if shared, same := d.recognize(a.members); same {
+			if shared, same := d.recognize(a.master, a.members); same {
 				familiar = familiar || len(a.members) > 0
 			} else if a.err == nil {
 				otherSeeds = slices.DeleteFunc(otherSeeds, func(seed string) bool { return seed == a.addr })

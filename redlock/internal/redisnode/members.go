@@ -12,6 +12,9 @@ var errOtherCluster = errors.New("server belongs to another cluster: check the c
 // A memberList maps the addresses of a cluster's members to their node IDs.
 type memberList map[string]string
 
+// ids returns the sorted node IDs.
+func (m memberList) ids() []string { return slices.Sorted(maps.Values(m)) }
+
 // compareMembers returns how many node IDs two lists share, and whether they describe the
 // same cluster. An empty list contradicts nothing.
 //
@@ -20,7 +23,7 @@ type memberList map[string]string
 // both lists is enough. So are most of the known members, however many others are listed,
 // because CLUSTER SLOTS omits a replica until it has copied something.
 func compareMembers(known, members memberList) (shared int, same bool) {
-	ids := slices.Collect(maps.Values(known))
+	ids := known.ids()
 	for _, id := range members {
 		if slices.Contains(ids, id) {
 			shared++
@@ -31,25 +34,26 @@ func compareMembers(known, members memberList) (shared int, same bool) {
 	return shared, same
 }
 
-// An earlierList holds the members that were known before a list named only a master. That
-// happens just after a promotion, and while the replicas are unreachable or out of sync. One
-// node ID would not be enough to recognize the cluster when the replicas return.
+// An earlierList holds the members that were known before the latest change. A slot map omits
+// replicas that are unreachable, out of sync, or new to a promoted master. The remaining
+// members may be too few to recognize the cluster when those replicas return.
 type earlierList struct {
 	members memberList
-	// mayTakeOver reports that the master has not changed, so the others are its replicas.
-	// Otherwise they include a replaced master, which may still claim the slots.
+	// mayTakeOver reports that the change did not remove the master. Otherwise members
+	// includes a replaced master, which may still claim the slots.
 	mayTakeOver bool
 }
 
 // recognize compares members with those that d knows. If they are the same cluster, it
-// remembers them.
-func (d *directory) recognize(members memberList) (shared int, same bool) {
+// remembers them. master is the address that their server gave for the locks' master.
+// shared does not count the members of the earlier list.
+func (d *directory) recognize(master string, members memberList) (shared int, same bool) {
 	known, _ := d.members.Load().(memberList)
 	shared, same = compareMembers(known, members)
 	earlier, _ := d.earlier.Load().(earlierList)
-	earlierApplies := len(earlier.members) > 0 && (shared > 0 || earlier.mayTakeOver)
-	if !same && earlierApplies {
-		shared, same = compareMembers(earlier.members, members)
+	plausibleMaster := earlier.mayTakeOver || slices.Contains(known.ids(), members[master])
+	if !same && plausibleMaster && len(earlier.members) > 0 {
+		_, same = compareMembers(earlier.members, members)
 	}
 	if same && len(members) > 0 {
 		d.remember(members)
@@ -57,15 +61,12 @@ func (d *directory) recognize(members memberList) (shared int, same bool) {
 	return shared, same
 }
 
-// remember replaces the known members.
+// remember replaces the known members. If their IDs change, the old list becomes the earlier one.
 func (d *directory) remember(members memberList) {
 	previous, _ := d.members.Swap(members).(memberList)
-	if len(members) > 1 {
-		d.earlier.Store(earlierList{})
-	} else if !maps.Equal(previous, members) {
+	if !slices.Equal(previous.ids(), members.ids()) {
 		master, _ := d.masterID.Load().(string)
-		sameMaster := slices.Contains(slices.Collect(maps.Values(members)), master)
-		d.earlier.Store(earlierList{members: previous, mayTakeOver: sameMaster})
+		d.earlier.Store(earlierList{members: previous, mayTakeOver: slices.Contains(members.ids(), master)})
 	}
 }
 

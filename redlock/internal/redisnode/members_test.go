@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,40 +43,41 @@ func TestClusterIsRecognizedByNodeIDs(t *testing.T) {
 	} {
 		var d directory
 		d.members.Store(listMembers(tt.known))
-		if _, got := d.recognize(listMembers(tt.listed)); got != tt.want {
+		if _, got := d.recognize("", listMembers(tt.listed)); got != tt.want {
 			t.Errorf("%s: recognized %q after %q: %v, want %v", tt.name, tt.listed, tt.known, got, tt.want)
 		}
 	}
 }
 
-func TestClusterIsRecognizedAfterMasterListedOnlyItself(t *testing.T) {
+func TestClusterIsRecognizedAfterReplicasWereOmitted(t *testing.T) {
+	// Each list starts with its master. The node was last connected to A.
 	for _, tt := range []struct {
 		name    string
-		known   string
-		watched string   // what the connected master has listed since, if anything
-		lookups []string // what lookups find afterward
-		want    bool     // for the last of them
+		watched string // the lists that A has given
+		lookups string // the lists that lookups find afterward
+		want    bool   // for the last of them
 	}{
-		{"promoted master learns of its replicas", "Aab", "", []string{"Aa", "a", "a", "Aab"}, true},
-		{"promoted master joins another cluster", "Aa", "", []string{"a", "123a"}, false},
-		{"replaced master claims the slots", "Aa", "", []string{"a", "A"}, false},
-		{"master without its replicas", "Aab", "A", []string{"A"}, true},
-		{"absent replicas return", "Aab", "A", []string{"A", "Aab"}, true},
-		{"absent replica takes over", "Aa", "A", []string{"a"}, true},
-		{"replica omits itself before it takes over", "Aa", "", []string{"A", "a"}, true},
-		{"master claims the slots after that", "Aa", "A", []string{"a", "A"}, false},
-		{"absent replica joins another cluster", "Aa", "A", []string{"123a"}, false},
-		{"absent replicas were replaced", "Aab", "A", []string{"Ac", "ab"}, false},
+		{"promoted master learns of its replicas", "Aab", "aA a a aAb", true},
+		{"promoted master joins another cluster", "Aa", "a a123", false},
+		{"replaced master claims the slots", "Aa", "a A", false},
+		{"replaced master resumes with its old list", "Aab", "ab a Aab", false},
+		{"master without its replicas", "Aab A", "A", true},
+		{"absent replicas return", "Aab A", "A aAb", true},
+		{"absent replica takes over", "Aa A", "a", true},
+		{"master claims the slots after that", "Aa A", "a A", false},
+		{"absent zone takes over", "Aabc Aa", "bc", true},
+		{"replica omits itself before it takes over", "Aa", "A a", true},
+		{"absent replica joins another cluster", "Aa A", "a123", false},
+		{"absent replicas were replaced", "Aab A Ac", "ab", false},
 	} {
 		var d directory
-		d.recognize(listMembers(tt.known))
 		d.masterID.Store("A")
-		if tt.watched != "" {
-			d.remember(listMembers(tt.watched))
+		for listed := range strings.FieldsSeq(tt.watched) {
+			d.remember(listMembers(listed))
 		}
 		var got bool
-		for _, listed := range tt.lookups {
-			_, got = d.recognize(listMembers(listed))
+		for listed := range strings.FieldsSeq(tt.lookups) {
+			_, got = d.recognize(listed[:1]+".invalid:6379", listMembers(listed))
 		}
 		if got != tt.want {
 			t.Errorf("%s: recognized: %v, want %v", tt.name, got, tt.want)
@@ -85,9 +87,10 @@ func TestClusterIsRecognizedAfterMasterListedOnlyItself(t *testing.T) {
 
 func TestLookupAsksAbsentReplicas(t *testing.T) {
 	var d directory
-	d.recognize(listMembers("Aa"))
+	d.recognize("", listMembers("Aa"))
 	d.masterID.Store("A")
 	d.remember(listMembers("A"))
+	d.remember(memberList{"moved.invalid:6379": "A"})
 	if addrs := d.knownAddrs(); !slices.Contains(addrs, "a.invalid:6379") {
 		t.Errorf("got %q, want the replica among them", addrs)
 	}

@@ -2,6 +2,7 @@ package redisnode
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -19,7 +20,7 @@ const memberInterval = 10 * time.Second
 // because a TLS handshake for each question would burden the server.
 type memberWatch struct {
 	directory *directory
-	server    *redisNode // leads to the address of locking, without a lookup
+	server    *redisNode // connects to the master's address without a lookup
 	locking   *redisConn // the node's own connection
 	asking    *redisConn // the second connection, or nil
 }
@@ -37,7 +38,8 @@ func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
 	for !rediserr.RejectsCommand(err) && clock.Sleep(ctx, clock.System{}, interval) == nil {
 		wasOpen := w.asking != nil
 		err = w.refresh(ctx)
-		if wasOpen && w.asking == nil { // a server or firewall may drop idle connections
+		dropped := wasOpen && w.asking == nil && !rediserr.RejectsCommand(err)
+		if dropped && ctx.Err() == nil { // a server or firewall may drop idle connections
 			err = w.refresh(ctx)
 		}
 	}
@@ -55,10 +57,8 @@ func (w *memberWatch) refresh(ctx context.Context) error {
 	}
 	c := w.asking
 	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
+	c.ping(nil) // logs in with any rotated credentials; a failure closes c
 	_, members, err := c.readSlotMap(ctx, c.addr, redisaddr.ResolveMember)
-	if rediserr.RejectsCommand(err) {
-		return err
-	}
 	if err != nil || c.peer.RunID != w.locking.peer.RunID {
 		w.disconnect()
 		return err
@@ -67,8 +67,8 @@ func (w *memberWatch) refresh(ctx context.Context) error {
 		return err
 	}
 	w.directory.remember(members)
-	if len(members) == 1 && parseInfo(c.conn.ClusterInfo(ctx).Val())["cluster_known_nodes"] == "1" {
-		w.directory.earlier.Store(earlierList{}) // the others were removed, and will not return
+	if parseInfo(c.conn.ClusterInfo(ctx).Val())["cluster_known_nodes"] == strconv.Itoa(len(members)) {
+		w.directory.earlier.Store(earlierList{}) // the list omits no member that could return
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
@@ -31,7 +32,7 @@ func startWatchedMaster(t *testing.T) (*redisproc.TestServer, *memberWatch) {
 	t.Cleanup(func() { c.Close() })
 	w := &memberWatch{directory: new(directory), server: n, locking: c}
 	t.Cleanup(w.disconnect)
-	w.directory.recognize(listMembers("ab"))
+	w.directory.recognize("", listMembers("ab"))
 	w.directory.masterID.Store(s.Do("cluster", "myid"))
 	return s, w
 }
@@ -46,10 +47,10 @@ func TestMemberWatchForgetsRemovedMembers(t *testing.T) {
 	if err := w.refresh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, same := w.directory.recognize(listMembers("ab")); same {
+	if _, same := w.directory.recognize("", listMembers("ab")); same {
 		t.Error("the former members are recognized")
 	}
-	if _, same := w.directory.recognize(memberList{s.Addr(): s.Do("cluster", "myid")}); !same {
+	if _, same := w.directory.recognize("", memberList{s.Addr(): s.Do("cluster", "myid")}); !same {
 		t.Error("the master is not recognized")
 	}
 }
@@ -89,6 +90,22 @@ func TestMemberWatchIgnoresEmptyList(t *testing.T) {
 	})
 	if err := w.refresh(t.Context()); err != nil || hasLearned(w) {
 		t.Errorf("got error %v and members %v, want the old members", err, w.directory.members.Load())
+	}
+}
+
+func TestMemberWatchUsesRotatedCredentials(t *testing.T) {
+	s, w := startWatchedMaster(t)
+	for _, user := range []string{"old", "new"} {
+		s.Do("acl", "setuser", user, "on", ">secret", "~*", "+@all")
+	}
+	w.server.opts.Username, w.server.opts.Password = "old", "secret"
+	if err := w.refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.asking.credentials.OnNext(auth.NewBasicCredentials("new", "secret"))
+	s.Do("acl", "setuser", "old", "-cluster")
+	if err := w.refresh(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

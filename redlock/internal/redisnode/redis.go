@@ -118,7 +118,7 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 		// Until they replace a failed master, the members name its address, whoever has it now.
 		// The real master may list only some of them, if it has yet to learn of new replicas.
 		listed, members, listErr := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
-		if shared, same := n.directory.recognize(members); !same && shared < len(members) {
+		if shared, same := n.directory.recognize(listed, members); !same && shared < len(members) {
 			c.Close()
 			err = errOtherCluster
 		} else if hasOwnRunID(c.peer) && !rediserr.RejectsCommand(listErr) {
