@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -117,7 +119,7 @@ func TestRandomArrivalsTakeOneRoundTrip(t *testing.T) {
 	}
 }
 
-// A nearby node may need as long for a full flight as this one does.
+// A full flight makes this node seem nearby. Smaller flights must correct that.
 func TestFlightsOverlapAgainAfterBurst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const roundTrip = 3 * time.Millisecond
@@ -149,6 +151,22 @@ func TestOutstandingOperationsAreBounded(t *testing.T) {
 		early.Wait()
 		if got := n.add(0, 0).operations; got != 2048 {
 			t.Errorf("got a peak of %d operations, want 2048", got)
+		}
+	})
+}
+
+func TestNearbyFlightStartsNoGoroutine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, _ := newDistantLocker(t, 400*time.Microsecond)
+		started := func() int {
+			time.Sleep(100 * time.Microsecond)
+			buf := make([]byte, 1<<22)
+			return strings.Count(string(buf[:runtime.Stack(buf, true)]), "created by sync.(*WaitGroup).Go")
+		}
+		before := started()
+		go l.Inspect(t.Context(), "k")
+		if during := started(); during > before || flightGoroutines() != 1 {
+			t.Errorf("got %d more goroutines for %d flights, want none for one", during-before, flightGoroutines())
 		}
 	})
 }

@@ -10,7 +10,7 @@ const (
 	MaxFlights = 32 // maximum number of outstanding flights
 
 	minFarFlights = 4                      // number of flights that every far node may have
-	timePerFlight = 250 * time.Microsecond // share of the round trip that allows one flight
+	timePerFlight = 250 * time.Microsecond // a far node gets one flight for each such part of its round trip
 
 	farLatency = 500 * time.Microsecond // round trip from which a node is far
 	// Large flights are slow even on a nearby node, which needs 2.5 to 5 µs per script
@@ -26,9 +26,9 @@ type distance struct {
 
 // observe records the latency of a flight with the given number of operations.
 //
-// The node counts as nearby once its work can explain a flight's latency. It becomes far
-// again when a flight is too small to explain even the shortest round trip. A nearby node
-// therefore never becomes far by being slow.
+// The node becomes nearby if that latency is below the threshold for the flight's size. It
+// becomes far again only if even its shortest round trip reaches the threshold, so a nearby
+// node never becomes far by being slow.
 func (d *distance) observe(latency time.Duration, operations int) {
 	d.roundTrip = min(d.roundTrip, latency)
 	threshold := farLatency + time.Duration(operations)*timePerOp

@@ -127,7 +127,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	f.sentAt = now
 	f.overlaps = l.distance.far
-	if f.overlaps {
+	if f.overlaps { // otherwise serve builds no flight until f has ended
 		for _, c := range f.calls {
 			l.busyKeys[c.Op.Key] = true
 		}

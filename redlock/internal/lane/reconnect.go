@@ -1,6 +1,7 @@
 package lane
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,7 +141,7 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 	case <-l.wake:
 		return true, nil
 	case err := <-ended:
-		return false, fmt.Errorf("connection ended: %w", err)
+		return false, fmt.Errorf("connection ended: %w", cmp.Or(err, context.Cause(ctx)))
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	case <-timer.C():
