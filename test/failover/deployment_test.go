@@ -108,9 +108,11 @@ func startCluster(ctx context.Context, t testing.TB, o redisproc.ClusterOptions)
 	return cluster{c}
 }
 
-func (c cluster) url() string {
-	return "redis+cluster://" + c.Addrs()[0] + "?addr=" + strings.Join(c.Addrs()[1:], "&addr=")
+func clusterURL(seeds []string) string {
+	return "redis+cluster://" + seeds[0] + "?addr=" + strings.Join(seeds[1:], "&addr=")
 }
+
+func (c cluster) url() string { return clusterURL(c.Addrs()) }
 
 func (c cluster) newClient() redis.UniversalClient {
 	return redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs()})

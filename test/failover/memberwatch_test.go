@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"net"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -79,14 +80,11 @@ func TestMemberListIsNotRequestedInVain(t *testing.T) {
 	subtests(t, denials, func(t *testing.T, _, denial string) {
 		c := startCluster(ctx, t, loneMaster)
 		admin := connect(t, c.Members()[0])
-		rules := []any{"acl", "setuser", "locker", "on", ">secret", "~*", "+@all"}
-		for rule := range strings.FieldsSeq(denial) {
-			rules = append(rules, rule)
-		}
-		must(t, admin.Do(ctx, rules...).Err())
+		addUser(ctx, t, []*redis.Client{admin}, "locker", "~* +@all "+denial)
+		login := url.UserPassword("locker", secret).String()
 		cfg := bestEffortConfig(prefix)
 		cfg.Fair = false
-		lockOnce(ctx, t, newLocker(t, cfg, fromURL(t, "redis+cluster://locker:secret@"+c.Addrs()[0])))
+		lockOnce(ctx, t, newLocker(t, cfg, fromURL(t, "redis+cluster://"+login+"@"+c.Addrs()[0])))
 		before := countConnections(ctx, t, admin)
 		pause(ctx, stepPause)
 		if n := countConnections(ctx, t, admin) - before; n > 0 {

@@ -166,7 +166,7 @@ func (op *operation) connectEveryWay() {
 	for _, s := range op.members {
 		seeds = append(seeds, s.Addr())
 	}
-	op.dial("redis+cluster://" + seeds[0] + "?addr=" + strings.Join(seeds[1:], "&addr="))
+	op.dial(clusterURL(seeds))
 	op.open(prefix, redis.ClusterOptions{Addrs: seeds})
 	op.open("lock:", redis.ClusterOptions{Addrs: seeds})
 }
