@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -32,13 +30,6 @@ type session struct {
 	load func(ctx context.Context, on testbed, r *report) (history.Run, error)
 }
 
-// A testbed holds the nodes and lockers of a session.
-type testbed struct {
-	*cluster.Cluster
-	lockers     []peer.Locker // with -busy, the last one holds the busy key
-	quarantines *quarantineFeed
-}
-
 // run starts the nodes, applies the load and checks the history. If ctx is
 // canceled, it stops the load and checks the history so far. Violations are
 // recorded in the report; an error means that setup, cleanup or writing the
@@ -55,25 +46,11 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	c.Durable = s.durable || c.Durable && !s.isDrill() && !s.bestEffort
-	c.AllowUnidentified = s.allowUnidentified || s.bestEffort
-	if s.proxied() {
-		if err := c.AddProxies(s.rtt); err != nil {
-			return r, err
-		}
-	}
+	on := testbed{Cluster: c}
 	prefix := load.NewKeyPrefix(s.nodes)
-	found := c.Inspect(ctx, prefix)
-	if ctx.Err() != nil {
-		return r, fmt.Errorf("interrupted during setup: %w", ctx.Err())
-	}
-	if err := cluster.CheckUsable(found); err != nil {
-		return r, s.suggestBestEffort(err)
-	}
-	if s.flushes() {
-		if err := checkFlushable(ctx, c); err != nil {
-			return r, err
-		}
+	found, err := s.prepare(ctx, &on, prefix)
+	if err != nil {
+		return r, err
 	}
 	r = s.report(found, c.Durable)
 	render(s.text, "head", struct {
@@ -81,7 +58,6 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	on := testbed{Cluster: c}
 	run, err := s.applyLoad(ctx, &on, prefix, &r)
 	r.Interrupted = ctx.Err() != nil
 
@@ -129,61 +105,10 @@ func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string) {
 // applyLoad adds the lockers to on, waits for a quorum if necessary and runs the
 // workloads. The caller must close the lockers, even if there is an error.
 func (s session) applyLoad(ctx context.Context, on *testbed, prefix string, r *report) (run history.Run, err error) {
-	cfg := s.config(on.Cluster, prefix)
-	wait, why := s.quarantine(), "after they start"
-	if s.strict {
-		why = "after they get the marker key of this run's prefix"
-		if wait, err = s.prepareStrict(ctx, on.URLs, cfg); err != nil {
-			return run, err
-		}
-	}
-	if on.quarantines, err = newQuarantineFeed(on.URLs); err != nil {
+	if err := s.connect(ctx, on, prefix); err != nil {
 		return run, err
 	}
-	for i := range s.lockers + min(1, s.busy) {
-		cfg.Trace = on.quarantines.trace(i)
-		l, err := s.open(on.URLs, cfg)
-		if err != nil {
-			return run, err
-		}
-		on.lockers = append(on.lockers, l)
-	}
-	if s.isDrill() || s.strict {
-		if err := s.awaitQuorum(ctx, *on, wait, why); err != nil {
-			return run, err
-		}
-	}
 	return s.load(ctx, *on, r)
-}
-
-// maxTTL returns the value for Config.MaxTTL.
-func (s settings) maxTTL() time.Duration {
-	if s.isDrill() || s.strict && s.nodes.Kind == cli.KindRemote {
-		return s.ttl // keeps the quarantine of restarted nodes and new markers short
-	}
-	return max(s.ttl, 30*time.Second)
-}
-
-func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
-	return redlock.Config{
-		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict, Fair: s.fair,
-		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
-		DurableNodes: c.Durable,
-		Drift:        peer.Drift(c.ClockLead),
-		KeyPrefix:    prefix,
-
-		AllowUnidentified: s.allowUnidentified,
-		BestEffort:        s.bestEffort,
-	}
-}
-
-// isDrill reports whether the session injects faults.
-func (s settings) isDrill() bool { return len(s.plan) > 0 }
-
-// proxied reports whether the nodes need proxies, either for -rtt or for
-// network faults.
-func (s settings) proxied() bool {
-	return len(s.rtt) > 0 || slices.ContainsFunc(s.plan, func(a nodes.Act) bool { return a.Fault.OnTheWay() })
 }
 
 // createHistory creates the -history file. It returns nil, nil if name is
