@@ -52,7 +52,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	tlsFlags := cli.DefineTLSFlags(fs)
 	configflag.Define(fs, &s.Config, minTTL)
 	cli.DurationFlag(fs, &s.NodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
-	fs.StringVar(&s.json, "json", "", "")
+	cli.FileFlag(fs, &s.json, "json")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}

@@ -64,7 +64,7 @@ func parseInit(args []string) (s initSettings, err error) {
 	tlsFlags := cli.DefineTLSFlags(fs)
 	configflag.DefineVoting(fs, &s.Config, minTTL)
 	fs.BoolVar(&s.unused, "unused", false, "")
-	fs.StringVar(&s.json, "json", "", "")
+	cli.FileFlag(fs, &s.json, "json")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}

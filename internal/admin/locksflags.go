@@ -28,7 +28,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.BoolVar(&s.all, "all", false, "")
-	fs.StringVar(&s.json, "json", "", "")
+	cli.FileFlag(fs, &s.json, "json")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}

@@ -82,12 +82,12 @@ type pemFlag struct {
 	file  string
 }
 
-// define defines the flag. Values are not validated here because package flag would
-// print a rejected value.
+// define defines the flag. Files are not read here, because package flag would print a
+// rejected value, which may be a private key.
 func (f *pemFlag) define(fs *flag.FlagSet, name string) {
 	fs.Func(name, "", func(file string) error {
 		*f = pemFlag{name, file}
-		return nil
+		return checkFileName(fs, file)
 	})
 }
 

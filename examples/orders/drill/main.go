@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
+	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
 // runParallel calls do for each index below n, three at a time. Drills spend most
@@ -42,7 +43,8 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 	fs.SetOutput(io.Discard)
 	dsn := fs.String("db", os.Getenv("DATABASE_URL"), "")
 	without := fs.String("without", "", "")
-	file := fs.String("json", "", "")
+	var file string
+	cli.FileFlag(fs, &file, "json")
 	var names []string
 	for len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		names, args = append(names, args[0]), args[1:]
@@ -92,10 +94,10 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 			}
 		}
 	}
-	if *file != "" {
+	if file != "" {
 		text, err := json.MarshalIndent(result, "", "  ")
 		if err == nil {
-			err = os.WriteFile(*file, append(text, '\n'), 0o644)
+			err = os.WriteFile(file, append(text, '\n'), 0o644)
 		}
 		if err != nil {
 			return err

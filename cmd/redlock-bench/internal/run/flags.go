@@ -68,7 +68,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 	fs.BoolVar(&s.bestEffort, "best-effort", false, "")
 	fs.BoolVar(&s.fair, "fair", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
-	fs.StringVar(&s.json, "json", "", "")
+	cli.FileFlag(fs, &s.json, "json")
 	return cli.AddressFlag(fs, "nodes")
 }
 
