@@ -115,3 +115,14 @@ func TestHelpDescribesSharedFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestDoctorDoesNotTakeFlagForFileName(t *testing.T) {
+	_, urls := clitest.StartRedis(t)
+	t.Setenv(cli.NodesEnv, strings.Join(urls, ","))
+	t.Chdir(t.TempDir())
+	inProcess.Check(t, cli.ExitUsage, "the file name is missing", "doctor", "-json", "-strict")
+	inProcess.Check(t, cli.ExitProblems, `"strict": true`, "doctor", "-json", "-", "-strict", "-nodes", "env")
+	if files, err := os.ReadDir("."); len(files) > 0 || err != nil {
+		t.Errorf("got files %v, %v", files, err)
+	}
+}

@@ -35,9 +35,13 @@ type NodeSet struct {
 	Certificates redisaddr.Certificates // for the URLs with TLS; set by TLSFlags.Load
 }
 
-// NodesEnv is the environment variable that ParseRemoteNodes reads if there is no
-// -nodes flag. Unlike a flag, it is hidden from other users of the machine.
+// NodesEnv is the environment variable that -nodes env stands for. ParseRemoteNodes also
+// reads it if there is no -nodes flag. Unlike a flag, it is hidden from other users of the
+// machine.
 const NodesEnv = "REDLOCK_NODES"
+
+// envValue is the value of -nodes that stands for NodesEnv.
+const envValue = "env"
 
 // source returns the origin of s, for use in error messages.
 func (s NodeSet) source() string {
@@ -89,8 +93,28 @@ func parseLocalSet(text string) (NodeSet, error) {
 
 // parseRemoteSet combines the address lists among values.
 func parseRemoteSet(values []string) (NodeSet, error) {
-	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
+	lists := slices.DeleteFunc(slices.Clone(values), isLocalSet)
+	if i := slices.IndexFunc(lists, func(list string) bool { return strings.TrimSpace(list) == envValue }); i >= 0 {
+		list, err := readNodesEnv()
+		if err != nil {
+			return NodeSet{}, err
+		}
+		lists[i] = list
+	}
+	urls, err := redisaddr.URLs(lists...)
 	return NodeSet{Kind: KindRemote, Count: len(ListNodes(urls)), URLs: urls}, err
+}
+
+// readNodesEnv returns the value of NodesEnv, which must be a list of addresses.
+func readNodesEnv() (string, error) {
+	list := os.Getenv(NodesEnv)
+	if strings.TrimSpace(list) == "" || isLocalSet(list) {
+		return "", errors.New(NodesEnv + " has no addresses: set it to those of all your nodes, and export it")
+	}
+	if _, err := redisaddr.URLs(list); err != nil {
+		return "", fmt.Errorf("%s: %v", NodesEnv, err) // not wrapped, because the flag's other values do not apply
+	}
+	return list, nil
 }
 
 // A Node is what has one vote: all that a URL describes, or one shard of it.

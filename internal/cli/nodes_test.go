@@ -79,3 +79,21 @@ func TestParseRemoteNodesReadsEnvironment(t *testing.T) {
 		}
 	}
 }
+
+func TestNodesEnvCombinesWithOtherLists(t *testing.T) {
+	t.Setenv(NodesEnv, "a:1\r\nredis://:p@b:2\r\n")
+	set, err := ParseNodes("env", "c:3")
+	if want := []string{"redis://a:1", "redis://:p@b:2", "redis://c:3"}; err != nil || !slices.Equal(set.URLs, want) {
+		t.Errorf("got %q, %v; want %q", set.URLs, err, want)
+	}
+}
+
+func TestNodesEnvErrorsNameVariable(t *testing.T) {
+	for _, list := range []string{"", " \n", "env", "spawn:5", "http://:hunter2@a:1"} {
+		t.Setenv(NodesEnv, list)
+		_, err := ParseNodes("env")
+		if err == nil || !strings.HasPrefix(err.Error(), NodesEnv) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got error %v", list, err)
+		}
+	}
+}
