@@ -140,9 +140,10 @@ func (f wrapWriter) Write(p []byte) (int, error) {
 }
 
 // Wrap breaks line at spaces to fit LineWidth and indents continuation lines by two
-// more spaces. Table rows, recognized by consecutive spaces, are not wrapped.
+// more spaces. Table rows, recognized by consecutive spaces, are not wrapped. Neither
+// is an ACL command, which users paste.
 func Wrap(line string) string {
-	if strings.Contains(strings.TrimSpace(line), "  ") {
+	if text := strings.TrimSpace(line); strings.Contains(text, "  ") || strings.HasPrefix(text, "ACL SETUSER ") {
 		return line
 	}
 	indent := strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))+2)
