@@ -24,7 +24,9 @@ var redislockLock = Lock{
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "renewal", "loss notification", "fairness",
 	},
-	open: openRedislock,
+	// The script calls MSET only if go-redis resends it after a lost reply.
+	Commands: [][]string{{"msetnx"}, {"getrange"}, {"mset"}},
+	open:     openRedislock,
 }
 
 type redislockLocker struct {

@@ -28,13 +28,14 @@ var rueidisLock = Lock{
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "fairness", "reporting of release errors",
 	},
-	open: func(s Site) (Locker, error) { return openRueidis(s, rueidisTuned) },
+	Commands: [][]string{{"client", "tracking"}, {"pexpireat"}},
+	open:     func(s Site) (Locker, error) { return openRueidis(s, rueidisTuned) },
 }
 
 var rueidisDefaultLock = Lock{
 	Name: "rueidislock-default", Title: "rueidislock, defaults", Module: rueidisLock.Module, Single: true,
 	Setup: "defaults: validity 5s, a majority of three keys. All three are on one node, because only Redis Cluster can spread them.",
-	Does:  rueidisLock.Does, DoesNot: rueidisLock.DoesNot,
+	Does:  rueidisLock.Does, DoesNot: rueidisLock.DoesNot, Commands: rueidisLock.Commands,
 	open: func(s Site) (Locker, error) { return openRueidis(s, rueidislock.LockerOption{}) },
 }
 
