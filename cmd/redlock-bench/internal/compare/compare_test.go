@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"os"
@@ -90,8 +91,9 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 			t.Errorf("output does not contain %q:\n%s", part, stdout)
 		}
 	}
-	if !strings.Contains(stderr, "  1 of 7, ") || !strings.Contains(stderr, "  7 of 7, ") {
-		t.Errorf("progress does not count from 1 to 7:\n%s", stderr)
+	total := 7 + len(c.OtherPool)
+	if !strings.Contains(stderr, fmt.Sprintf("  1 of %d, ", total)) || !strings.Contains(stderr, fmt.Sprintf("  %d of %[1]d, ", total)) {
+		t.Errorf("progress does not count from 1 to %d:\n%s", total, stderr)
 	}
 }
 

@@ -51,7 +51,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		return r, err
 	}
 	r.Server = found[0].Server
-	r.Taken = c.run(ctx)
+	r.Taken, r.OtherPool = c.choosePools(c.run(ctx))
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
 	r.Scenes = c.score(r.Taken)
 	r.StrictCost = r.Taken.strictCosts(r.Scenes)
@@ -61,44 +61,64 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	return r, nil
 }
 
-// run measures each library or tool once per scenario and repetition, rotating
-// the order of the libraries between repetitions. If ctx is canceled, it
-// returns the completed measurements.
-func (c contest) run(ctx context.Context) (all measurements) {
-	scenarios := c.scenarios()
-	reps := func(sc scenario) int {
-		if sc.Mode == modeAlive || sc.Mode == modeIdle { // slow, and one run shows whether the client keeps up
-			return 1
-		}
-		return c.reps
+// A step is a planned measurement.
+type step struct {
+	scenario
+	pool
+	who        string
+	repetition int
+}
+
+// title describes the step for a progress message.
+func (s step) title() string {
+	title := s.Title + ": " + titleOf(s.who)
+	if s.Pool == poolLarger {
+		title += fmt.Sprintf(", %d connections", s.PoolSize)
 	}
-	total := 0
-	for _, sc := range scenarios {
-		total += len(sc.subjects) * reps(sc)
-	}
-	began := time.Now()
-	for rep := 1; rep <= c.reps; rep++ {
-		for _, sc := range scenarios {
+	return title
+}
+
+// plan returns a step for each repetition, scenario, library and pool. The order
+// of the libraries and of their pools rotates between repetitions.
+func (s compareSettings) plan() (steps []step) {
+	for rep := 1; rep <= s.reps; rep++ {
+		for _, sc := range s.scenarios() {
+			once := sc.Mode == modeAlive || sc.Mode == modeIdle // slow, and one run shows whether the client keeps up
+			if once && rep > 1 {
+				continue
+			}
 			for i := range sc.subjects {
-				if rep > reps(sc) {
-					break
-				}
 				who := sc.subjects[(i+rep-1)%len(sc.subjects)]
-				t := measurement{Scene: sc.Name, Who: who, Repetition: rep}
-				f, err := c.runScenario(ctx, sc, who)
-				if ctx.Err() != nil {
-					return all // discard the interrupted measurement
+				pools := s.pools(sc, who)
+				for j := range pools {
+					steps = append(steps, step{scenario: sc, pool: pools[(j+rep-1)%len(pools)], who: who, repetition: rep})
 				}
-				said := headline(&f)
-				if t.Figures = &f; err != nil {
-					t.Figures, t.Error, said = nil, err.Error(), output.Truncate(err.Error(), 60)
-				}
-				all = append(all, t)
-				left := time.Since(began) / time.Duration(len(all)) * time.Duration(total-len(all))
-				fmt.Fprint(c.say, cli.Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s: %s\n",
-					len(all), total, left.Round(time.Second), sc.Title, titleOf(who), said)))
 			}
 		}
+	}
+	return steps
+}
+
+// run takes the planned measurements. If ctx is canceled, it returns the
+// completed ones.
+func (c contest) run(ctx context.Context) (all measurements) {
+	steps := c.plan()
+	began := time.Now()
+	for _, s := range steps {
+		f, err := c.runStep(ctx, s)
+		if ctx.Err() != nil {
+			return all // discard the interrupted measurement
+		}
+		t := measurement{Scene: s.Name, Who: s.who, Repetition: s.repetition, pool: s.pool, Figures: &f}
+		said := headline(&f)
+		if err != nil {
+			t.Figures, t.Error = nil, err.Error()
+			said = output.Truncate(t.Error, 60)
+		}
+		all = append(all, t)
+		left := time.Since(began) / time.Duration(len(all)) * time.Duration(len(steps)-len(all))
+		fmt.Fprint(c.say, cli.Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s\n",
+			len(all), len(steps), left.Round(time.Second), s.title(), said)))
 	}
 	return all
 }
@@ -124,9 +144,9 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// runScenario measures the named library or tool in scenario sc. It starts new
-// servers unless the user supplied server URLs.
-func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f figures, err error) {
+// runStep takes one measurement. It starts new servers unless the user supplied
+// server URLs.
+func (c contest) runStep(ctx context.Context, s step) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
 		return f, err
@@ -140,19 +160,19 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 			on.DeleteAuxiliary(after, on.Inspect(after, prefix))
 		}()
 	}
-	if sc.Mode == modeLimit {
-		return sc.limit(ctx, on, prefix)
+	if s.Mode == modeLimit {
+		return s.limit(ctx, on, prefix)
 	}
-	t := task{scenario: sc, Who: who}
+	t := task{scenario: s.scenario, Who: s.who}
 	for _, n := range on.Nodes {
 		t.PIDs = append(t.PIDs, n.Server.(interface{ PID() int }).PID())
 	}
-	if sc.rtt > 0 {
-		if err := on.AddProxies([]time.Duration{sc.rtt}); err != nil {
+	if s.rtt > 0 {
+		if err := on.AddProxies([]time.Duration{s.rtt}); err != nil {
 			return f, err
 		}
 	}
-	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
+	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead, PoolSize: s.PoolSize}
 	t.Site.Certificates, t.Site.AllowUnidentified = c.nodes.Certificates, c.allowUnidentified
 	return c.measure(ctx, t)
 }

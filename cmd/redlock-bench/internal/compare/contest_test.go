@@ -13,10 +13,11 @@ import (
 func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
 	s := twoReps(t)
 	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
+	s.workers = []int{8} // fits the default pool
 	var order []string
 	c := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, task task) (figures, error) {
 		order = append(order, task.Who)
-		if len(task.Site.URLs) != 1 || task.Site.Prefix == "" || !task.Site.Fresh || task.Workers != 64 {
+		if len(task.Site.URLs) != 1 || task.Site.Prefix == "" || !task.Site.Fresh || task.Workers != 8 {
 			t.Errorf("%+v", task)
 		}
 		if task.Who == "redsync" {

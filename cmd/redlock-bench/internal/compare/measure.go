@@ -97,8 +97,12 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	case modeIdle:
 		lockers, f, err = t.holdIdle(ctx, lock)
 	default:
-		for range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the key that the t.Beside workers wait for
-			l, err := lock.Open(t.Site)
+		for i := range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the key that the t.Beside workers wait for
+			site := t.Site
+			if i == max(1, t.Lockers) {
+				site.PoolSize = 0 // the extra locker makes one call at a time
+			}
+			l, err := lock.Open(site)
 			if err != nil {
 				return f, err
 			}

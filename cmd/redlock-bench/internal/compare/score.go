@@ -23,6 +23,7 @@ type comparison struct {
 	Aims     []aim              `json:"aims"`
 	Taken    measurements       `json:"measurements"` // raw data for Scenes and Aims
 
+	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the worse of two pools
 	StrictCost []strictCost `json:"strict_cost,omitempty"`
 }
 
@@ -50,6 +51,7 @@ type measurement struct {
 	Repetition int      `json:"repetition"` // starts at 1
 	Figures    *figures `json:"figures,omitempty"`
 	Error      string   `json:"error,omitempty"` // set if Figures is nil
+	pool
 }
 
 // measurements lists the runs of a comparison in execution order.
@@ -82,6 +84,7 @@ type row struct {
 	Foreign   *float64           `json:"foreign_cores"`          // cores used by other programs, maximum over all runs
 	Errors    []string           `json:"first_errors,omitempty"` // first errors of each run, without duplicates
 	OfLimit   *float64           `json:"share_of_limit"`         // fraction of redis-benchmark's throughput; nil if unknown
+	pool
 }
 
 // A spread summarizes one metric across repetitions.
@@ -197,6 +200,7 @@ func (all measurements) row(scenario, who string) row {
 
 // take adds a run's counters and errors, but not its metrics, to r.
 func (r *row) take(t measurement) {
+	r.pool = t.pool
 	failures := []string{t.Error}
 	if strings.HasPrefix(t.Error, errHung.Error()) {
 		r.Hung++
@@ -227,7 +231,7 @@ func (r *row) take(t measurement) {
 // overlaps returns the number of mutual exclusion violations in all
 // measurements.
 func (r comparison) overlaps() (n int) {
-	for _, t := range r.Taken {
+	for _, t := range slices.Concat(r.Taken, r.OtherPool) {
 		if t.Figures != nil {
 			n += t.Figures.Overlaps
 		}

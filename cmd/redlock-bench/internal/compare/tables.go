@@ -64,6 +64,7 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 	last := &all[len(all)-1]
 	last.Notes = slices.Clone(ch.Notes)
 	for _, sc := range r.of(ch.Mode) {
+		last.Notes = append(last.Notes, r.poolNotes(sc)...)
 		for _, row := range sc.Rows {
 			if wrong := row.problems(); wrong != "" {
 				last.Notes = append(last.Notes, fmt.Sprintf("%s, %s: %s.", row.Title, sc.Title, wrong))
@@ -209,6 +210,9 @@ func (r comparison) method() string {
 // background load.
 func (r comparison) About() []string {
 	lines := []string{r.method() + " Values are medians; × is the median of the per-repetition ratios."}
+	if len(r.OtherPool) > 0 {
+		lines = append(lines, "Where go-redis's default pool is too small, a larger one was measured too; the better is shown.")
+	}
 	var cores []float64
 	for _, t := range r.Taken {
 		if t.Figures != nil && t.Figures.Others != nil {
@@ -237,7 +241,7 @@ func (r comparison) Warnings() (all []string) {
 		all = append(all, fmt.Sprintf("MUTUAL EXCLUSION VIOLATED: two workers held a key at the same time (occurrences: %d).", n))
 	}
 	if r.Interrupted {
-		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Taken), "measurement")))
+		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Taken)+len(r.OtherPool), "measurement")))
 	}
 	return all
 }

@@ -33,7 +33,8 @@ type Lock struct {
 	Does    []string `json:"promises"`         // guarantees that the library provides
 	DoesNot []string `json:"does_not_promise"` // notable guarantees that it lacks
 
-	open func(Site) (Locker, error)
+	pooled bool // whether each call occupies a connection of a go-redis pool
+	open   func(Site) (Locker, error)
 }
 
 // A Site specifies the nodes and settings with which to open a [Lock].
@@ -46,6 +47,9 @@ type Site struct {
 	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
+
+	PoolSize int   // connections per node that redsync and redislock open in advance; if zero, go-redis's default pool
+	Down     []int // indexes of the nodes that are known to be unavailable
 
 	NodeTimeout       time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
 	AllowUnidentified bool          // used only by quorumlock

@@ -18,8 +18,8 @@ const (
 )
 
 var redislockLock = Lock{
-	Name: "redislock", Title: "redislock, one node", Module: "github.com/bsm/redislock", Single: true,
-	Setup: fmt.Sprintf("TTL %v (no default); retries every %v (default: never, so it cannot wait for a lock); a default go-redis client", redislockTTL, redislockRetry),
+	Name: "redislock", Title: "redislock, one node", Module: "github.com/bsm/redislock", Single: true, pooled: true,
+	Setup: fmt.Sprintf("TTL %v (no default); retries every %v (default: never, so it cannot wait for a lock); a go-redis client with %s", redislockTTL, redislockRetry, poolSetup),
 	Does:  []string{"a lock on a single node"},
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "renewal", "loss notification", "fairness",
@@ -38,14 +38,10 @@ type redislockLocker struct {
 }
 
 func openRedislock(s Site) (Locker, error) {
-	opts, err := redis.ParseURL(s.URLs[0])
-	if err == nil {
-		err = s.Certificates.Apply(opts.TLSConfig)
-	}
+	c, err := s.newClient(0)
 	if err != nil {
 		return nil, err
 	}
-	c := redis.NewClient(opts)
 	return &redislockLocker{
 		Client: redislock.New(c), redis: c, prefix: s.Prefix, ttl: cmp.Or(s.TTL, redislockTTL),
 		options: &redislock.Options{RetryStrategy: redislock.LinearBackoff(redislockRetry)},

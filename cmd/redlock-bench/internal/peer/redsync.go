@@ -11,8 +11,8 @@ import (
 )
 
 var redsyncLock = Lock{
-	Name: "redsync", Title: "redsync", Module: "github.com/go-redsync/redsync/v4",
-	Setup: "defaults: expiry 8s, 32 attempts 50-250ms apart, repeated until acquired; a default go-redis client per node",
+	Name: "redsync", Title: "redsync", Module: "github.com/go-redsync/redsync/v4", pooled: true,
+	Setup: "defaults: expiry 8s, 32 attempts 50-250ms apart, repeated until acquired; a go-redis client per node, with " + poolSetup,
 	Does:  []string{"a quorum of nodes"},
 	DoesNot: []string{
 		"fencing tokens", "renewal", "loss notification", "fairness", "a timeout for Unlock",
@@ -22,8 +22,8 @@ var redsyncLock = Lock{
 }
 
 var redsyncFailFastLock = Lock{
-	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLock.Module,
-	Setup: "redsync's defaults, plus WithFailFast(true)",
+	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLock.Module, pooled: true,
+	Setup: "redsync's settings, plus WithFailFast(true)",
 	Does:  []string{"a quorum of nodes", "calls return as soon as a majority agrees"},
 	DoesNot: []string{
 		"fencing tokens", "renewal", "loss notification", "fairness", "a bound on goroutines while a node hangs", "quarantine of restarted nodes",
@@ -44,15 +44,11 @@ func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
 		l.options = append(l.options, redsync.WithExpiry(s.TTL))
 	}
 	var pools []redis.Pool
-	for _, u := range s.URLs {
-		opts, err := goredis.ParseURL(u)
-		if err == nil {
-			err = s.Certificates.Apply(opts.TLSConfig)
-		}
+	for i := range s.URLs {
+		c, err := s.newClient(i)
 		if err != nil {
 			return nil, errors.Join(err, l.Close(context.Background()))
 		}
-		c := goredis.NewClient(opts)
 		l.clients, pools = append(l.clients, c), append(pools, pool.NewPool(c))
 	}
 	l.Redsync = redsync.New(pools...)

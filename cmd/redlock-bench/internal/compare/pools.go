@@ -1,0 +1,104 @@
+package compare
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+)
+
+// Names of the go-redis connection pools with which a library is measured.
+const (
+	poolDefault = "default"
+	poolLarger  = "larger"
+)
+
+// A pool identifies one of two connection pools. It is zero if the library is
+// measured with only one.
+type pool struct {
+	Pool     string `json:"pool,omitempty"`      // poolDefault or poolLarger
+	PoolSize int    `json:"pool_size,omitempty"` // of the larger pool, per client and node
+}
+
+// pools returns the pools with which to measure the named library in sc.
+func (s compareSettings) pools(sc scenario, who string) []pool {
+	clients := max(1, sc.Lockers)
+	calls := (sc.Workers + sc.Beside + clients - 1) / clients
+	lock, _ := peer.Named(who)
+	if !lock.NeedsLargerPool(s.nodes.URLs, calls) {
+		return []pool{{}}
+	}
+	return []pool{{Pool: poolDefault}, {Pool: poolLarger, PoolSize: calls}}
+}
+
+// poolMetric returns the metric by which pools are compared in mode. Higher is
+// better.
+func poolMetric(mode string) string {
+	switch mode {
+	case modeContended, modeWaiting:
+		return "handovers_per_s"
+	case modeFault:
+		return "faulty_cycles_per_s"
+	}
+	return "cycles_per_s"
+}
+
+// choosePools separates the measurements to publish from those with a library's
+// worse pool in a scenario. The default pool wins a tie.
+func (s compareSettings) choosePools(all measurements) (chosen, other measurements) {
+	type subject struct{ scene, who string }
+	worse := make(map[subject]string)
+	for _, sc := range s.scenarios() {
+		for _, who := range sc.subjects {
+			loser := poolLarger
+			if all.poolMedian(sc, who, poolLarger) > all.poolMedian(sc, who, poolDefault) {
+				loser = poolDefault
+			}
+			worse[subject{sc.Name, who}] = loser
+		}
+	}
+	for _, t := range all {
+		if t.Pool == worse[subject{t.Scene, t.Who}] {
+			other = append(other, t)
+		} else {
+			chosen = append(chosen, t)
+		}
+	}
+	return chosen, other
+}
+
+// poolMedian returns a library's median result with the named pool, or unknown
+// if no run succeeded. Like a row, it omits failed and hung runs.
+func (all measurements) poolMedian(sc scenario, who, name string) float64 {
+	runs := slices.DeleteFunc(slices.Clone(all), func(t measurement) bool { return t.Pool != name })
+	if m := median(runs.of(sc.Name, who), poolMetric(sc.Mode)); m != nil {
+		return *m
+	}
+	return unknown
+}
+
+// poolNotes returns a note that names each library's better pool in sc, and one
+// for each library whose other pool had overlaps or no result.
+func (r comparison) poolNotes(sc scored) []string {
+	var winners, problems []string
+	for _, row := range sc.Rows {
+		other := r.OtherPool.row(sc.Name, row.Who)
+		if other.Pool == "" || row.Runs == 0 {
+			continue
+		}
+		winner := poolDefault
+		if row.Pool == poolLarger {
+			winner = fmt.Sprintf("%d connections", row.PoolSize)
+		}
+		winners = append(winners, fmt.Sprintf("%s: %s", row.Title, winner))
+		if other.Overlaps > 0 || len(other.Figures) == 0 {
+			problems = append(problems, fmt.Sprintf("%s, %s, with the %s pool: %s.", row.Title, sc.Title, other.Pool, other.problems()))
+		}
+	}
+	if len(winners) == 0 {
+		return nil
+	}
+	note := fmt.Sprintf("Better pool (%s): %s.", sc.Title, strings.Join(winners, "; "))
+	return append([]string{note}, problems...)
+}
