@@ -85,12 +85,15 @@ func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers [
 	runtime.GC() // count only live objects
 	bare := heap()
 	c.Sleep(due + t.WarmUp)
-	r.count(load.NewDurations())
-	from := m.read(ctx, c, true)
+	recorded := load.NewDurations()
+	from := m.begin(ctx, c)
+	r.count(recorded)
 	c.Sleep(t.Length)
-	to := m.read(ctx, c, false)
+	to := m.readLocal(c)
+	intervals := r.count(load.Durations{})
+	to.servers = m.serversAfter(ctx)
 	runtime.GC()
-	intervals, full := r.count(load.Durations{}), heap()
+	full := heap()
 	f.Cut = c.Stop(stopTimeout)
 
 	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
@@ -102,8 +105,8 @@ func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers [
 		"planned_interval_s": due.Seconds(), "client_cores": (to.own - from.own) / took,
 		"heap_mb": (full - bare) / (1 << 20), "heap_bytes_per_lease": (full - bare) / float64(t.Leases),
 	}
-	if from.served >= 0 && to.served >= 0 {
-		f.Alive["server_cores"] = (to.served - from.served) / took
+	if seconds := serverCPU(from, to); seconds >= 0 {
+		f.Alive["server_cores"] = seconds / took
 	}
 	if l := intervals.Latency(); l != nil {
 		f.Alive["interval_p50_s"], f.Alive["interval_p99_s"], f.Alive["interval_longest_s"] = l.P50/1e6, l.P99/1e6, l.Max/1e6

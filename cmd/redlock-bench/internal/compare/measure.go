@@ -81,7 +81,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	if lock.Single { // measure the resource usage of only the one server in use
 		t.Site.URLs, t.PIDs = t.Site.URLs[:1], t.PIDs[:min(1, len(t.PIDs))]
 	}
-	m := meter{pids: t.PIDs}
+	m := meter{pids: t.PIDs, down: t.Site.Down}
 	for _, u := range t.Site.URLs {
 		d, err := cluster.NewClient(u, t.Site.Certificates)
 		if err != nil {
@@ -181,10 +181,11 @@ func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f 
 			return f, err
 		}
 	}
-	from := m.read(ctx, c, true)
+	from := m.begin(ctx, c)
 	c.Sleep(t.Length)
-	to := m.read(ctx, c, false)
+	to := m.readLocal(c)
 	waiting := c.InFlight()
+	to.servers = m.serversAfter(ctx)
 	if t.Act != "" {
 		f.Fault, err = t.throughFault(c, from.at, to.at)
 	}

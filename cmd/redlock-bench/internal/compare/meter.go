@@ -4,13 +4,11 @@ import (
 	"context"
 	"os"
 	"runtime"
-	"strconv"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/cpu"
 	"github.com/shirou/gopsutil/v4/process"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
@@ -20,28 +18,33 @@ import (
 type meter struct {
 	servers []nodes.Direct
 	pids    []int // server process IDs, if this program spawned the servers
+	down    []int // indexes of the servers that were unavailable before the measurement
 }
 
 // A reading is a snapshot of cumulative resource usage. CPU times are in
 // seconds. Unavailable values are negative.
 type reading struct {
-	at             time.Duration // since the load began
-	own, others    float64       // CPU time of this process and of unrelated programs
-	served         float64       // CPU time of the servers
-	allocs, bytes  uint64
-	commands, wire int64 // commands processed and bytes transferred by the servers
+	at            time.Duration // since the load began
+	own, others   float64       // CPU time of this process and of unrelated programs
+	served        float64       // CPU time of the servers that this program spawned
+	allocs, bytes uint64
+	servers       []serverInfo
 }
 
 // unknown marks a value that could not be read.
 const unknown = -1
 
-// read returns the current resource usage. Querying the servers uses resources
-// too, so read does it outside the measured period: before reading the local
-// counters if begins is true, and afterward otherwise.
-func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) {
-	if begins {
-		r.commands, r.wire = m.traffic(ctx, true)
-	}
+// begin returns the resource usage at the start of a measured period. Querying
+// the servers uses resources too, so it does that first.
+func (m meter) begin(ctx context.Context, c *load.Pool) reading {
+	servers := m.serversBefore(ctx)
+	r := m.readLocal(c)
+	r.servers = servers
+	return r
+}
+
+// readLocal returns this machine's resource usage, without waiting for any server.
+func (m meter) readLocal(c *load.Pool) (r reading) {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
 	r.allocs, r.bytes = mem.Mallocs, mem.TotalAlloc
@@ -55,9 +58,6 @@ func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) 
 		t := all[0]
 		busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal // User already includes guest time
 		r.others = busy - r.own - max(r.served, 0) - max(cpuTime(os.Getppid()), 0)
-	}
-	if !begins {
-		r.commands, r.wire = m.traffic(ctx, false)
 	}
 	return r
 }
@@ -79,34 +79,13 @@ func cpuTime(pids ...int) (sum float64) {
 	return sum
 }
 
-// traffic returns the servers' total commands and network bytes, or unknown on
-// error. If asking is true, it adds the cost of its own INFO query, which the
-// servers count only after replying.
-func (m meter) traffic(ctx context.Context, asking bool) (commands, wire int64) {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
-	defer cancel()
-	for _, d := range m.servers {
-		fields, err := d.Fields(ctx, "stats")
-		if err != nil {
-			return unknown, unknown
-		}
-		if asking {
-			commands++
-			for name, value := range fields {
-				wire += int64(len(name) + len(value) + len(":\r\n"))
-			}
-		}
-		for name, to := range map[string]*int64{
-			"total_commands_processed": &commands, "total_net_input_bytes": &wire, "total_net_output_bytes": &wire,
-		} {
-			n, err := strconv.ParseInt(fields[name], 10, 64)
-			if err != nil {
-				return unknown, unknown
-			}
-			*to += n
-		}
+// serverCPU returns the seconds of CPU time that the servers used between two
+// readings, or unknown.
+func serverCPU(from, to reading) float64 {
+	if from.served >= 0 && to.served >= 0 {
+		return to.served - from.served
 	}
-	return commands, wire
+	return growth(from.servers, to.servers, "used_cpu_sys", "used_cpu_user")
 }
 
 // costOf returns the resource usage per cycle between two readings, or nil if
@@ -120,11 +99,13 @@ func costOf(from, to reading, cycles int64) part {
 		"client_cpu_us": each((to.own - from.own) * 1e6), "allocations": each(float64(to.allocs - from.allocs)),
 		"allocated_bytes": each(float64(to.bytes - from.bytes)),
 	}
-	if from.served >= 0 && to.served >= 0 {
-		c["server_cpu_us"] = each((to.served - from.served) * 1e6)
+	if seconds := serverCPU(from, to); seconds >= 0 {
+		c["server_cpu_us"] = each(seconds * 1e6)
 	}
-	if from.commands >= 0 && to.commands >= 0 {
-		c["server_commands"], c["wire_bytes"] = each(float64(to.commands-from.commands)), each(float64(to.wire-from.wire))
+	commands := growth(from.servers, to.servers, "total_commands_processed")
+	wire := growth(from.servers, to.servers, "total_net_input_bytes", "total_net_output_bytes")
+	if commands >= 0 && wire >= 0 {
+		c["server_commands"], c["wire_bytes"] = each(commands), each(wire)
 	}
 	return c
 }
