@@ -84,7 +84,15 @@ func (r comparison) poolNotes(sc scored) []string {
 	var winners, problems []string
 	for _, row := range sc.Rows {
 		other := r.OtherPool.row(sc.Name, row.Who)
-		if other.Pool == "" || row.Runs == 0 {
+		if other.Pool == "" {
+			continue
+		}
+		measured := len(row.Figures) > 0
+		onlyOtherFailed := measured && len(other.Figures) == 0
+		if other.Overlaps > 0 || onlyOtherFailed {
+			problems = append(problems, fmt.Sprintf("%s, %s, with the %s pool: %s.", row.Title, sc.Title, other.Pool, other.problems()))
+		}
+		if !measured {
 			continue
 		}
 		winner := poolDefault
@@ -92,12 +100,9 @@ func (r comparison) poolNotes(sc scored) []string {
 			winner = fmt.Sprintf("%d connections", row.PoolSize)
 		}
 		winners = append(winners, fmt.Sprintf("%s: %s", row.Title, winner))
-		if other.Overlaps > 0 || len(other.Figures) == 0 {
-			problems = append(problems, fmt.Sprintf("%s, %s, with the %s pool: %s.", row.Title, sc.Title, other.Pool, other.problems()))
-		}
 	}
 	if len(winners) == 0 {
-		return nil
+		return problems
 	}
 	note := fmt.Sprintf("Better pool (%s): %s.", sc.Title, strings.Join(winners, "; "))
 	return append([]string{note}, problems...)
