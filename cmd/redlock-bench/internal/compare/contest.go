@@ -2,6 +2,7 @@ package compare
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,8 +51,16 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	if err := errors.Join(err, on.Close()); err != nil {
 		return r, err
 	}
-	r.Server = found[0].Server
-	r.Taken, r.OtherPool = c.choosePools(c.run(ctx))
+	for _, node := range found {
+		if node.Err == nil {
+			r.Server = cmp.Or(r.Server, node.Server)
+		}
+	}
+	all, stopped := c.run(ctx)
+	if stopped != nil {
+		r.Stopped = stopped.Error()
+	}
+	r.Taken, r.OtherPool = c.choosePools(all)
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
 	r.Scenes = c.score(r.Taken)
 	r.StrictCost = r.Taken.strictCosts(r.Scenes)
@@ -100,27 +109,87 @@ func (s compareSettings) plan() (steps []step) {
 }
 
 // run takes the planned measurements. If ctx is canceled, it returns the
-// completed ones.
-func (c contest) run(ctx context.Context) (all measurements) {
+// completed ones. If a majority of the servers stays unavailable, it returns
+// them with the cause.
+func (c contest) run(ctx context.Context) (all measurements, stopped error) {
 	steps := c.plan()
 	began := time.Now()
+	servers := probe(ctx, c.nodes)
+	previous := servers
 	for _, s := range steps {
-		f, err := c.runStep(ctx, s)
+		servers = servers.awaitRecovery(ctx, c.nodes, previous)
+		previous = servers
 		if ctx.Err() != nil {
-			return all // discard the interrupted measurement
+			return all, nil
 		}
-		t := measurement{Scene: s.Name, Who: s.who, Repetition: s.repetition, pool: s.pool, Figures: &f}
-		said := headline(&f)
-		if err != nil {
-			t.Figures, t.Error = nil, err.Error()
-			said = output.Truncate(t.Error, 60)
+		if err := servers.checkQuorum(); err != nil {
+			return all, err
+		}
+		var t measurement
+		t, servers = c.takeStep(ctx, s, servers)
+		if ctx.Err() != nil {
+			return all, nil // discard the interrupted measurement
+		}
+		said := output.Truncate(t.Error, 60)
+		if t.Figures != nil {
+			said = headline(t.Figures)
 		}
 		all = append(all, t)
 		left := time.Since(began) / time.Duration(len(all)) * time.Duration(len(steps)-len(all))
 		fmt.Fprint(c.say, cli.Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s\n",
 			len(all), len(steps), left.Round(time.Second), s.title(), said)))
 	}
-	return all
+	return all, nil
+}
+
+// takeStep measures s and returns the servers' health afterward. The measurement
+// fails if servers that it needs are unavailable before or after it.
+func (c contest) takeStep(ctx context.Context, s step, before health) (t measurement, after health) {
+	t = measurement{Scene: s.Name, Who: s.who, Repetition: s.repetition, pool: s.pool}
+	if err := before.checkStep(s); err != nil {
+		t.Error, t.NodesDown = err.Error(), nodesDown(before, before)
+		return t, before
+	}
+	prefix := load.NewKeyPrefix(c.nodes)
+	f, err := c.runStep(ctx, s, prefix, before.down())
+
+	ctx = context.WithoutCancel(ctx) // clean up after an interrupt too
+	after = probe(ctx, c.nodes)
+	c.deleteAuxiliary(ctx, prefix, after)
+	t.NodesDown = nodesDown(before, after)
+	if f.Overlaps == 0 { // an outage does not excuse an overlap
+		err = cmp.Or(after.checkStep(s), err)
+	}
+	if err != nil {
+		t.Error = err.Error()
+		return t, after
+	}
+	t.Figures = &f
+	return t, after
+}
+
+// deleteAuxiliary deletes the auxiliary keys under prefix from the available
+// servers. It ignores errors, because those keys expire anyway.
+func (c contest) deleteAuxiliary(ctx context.Context, prefix string, servers health) {
+	available := c.nodes
+	available.URLs = nil
+	for i, err := range servers {
+		if err == nil {
+			available.URLs = append(available.URLs, c.nodes.URLs[i])
+		}
+	}
+	if len(available.URLs) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	on, err := cluster.Start(ctx, available, false)
+	if err != nil {
+		return
+	}
+	defer on.Close()
+	on.AllowUnidentified = c.allowUnidentified
+	on.DeleteAuxiliary(ctx, on.Inspect(ctx, prefix))
 }
 
 // headline formats the main result of a measurement for a progress message.
@@ -144,22 +213,14 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// runStep takes one measurement. It starts new servers unless the user supplied
+// runStep runs the workload of s. It starts new servers unless the user supplied
 // server URLs.
-func (c contest) runStep(ctx context.Context, s step) (f figures, err error) {
+func (c contest) runStep(ctx context.Context, s step, prefix string, down []int) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
 		return f, err
 	}
 	defer func() { err = errors.Join(err, on.Close()) }()
-	on.AllowUnidentified = c.allowUnidentified
-	prefix := load.NewKeyPrefix(c.nodes)
-	if c.nodes.Kind == cli.KindRemote {
-		defer func() {
-			after := context.WithoutCancel(ctx)
-			on.DeleteAuxiliary(after, on.Inspect(after, prefix))
-		}()
-	}
 	if s.Mode == modeLimit {
 		return s.limit(ctx, on, prefix)
 	}
@@ -172,7 +233,7 @@ func (c contest) runStep(ctx context.Context, s step) (f figures, err error) {
 			return f, err
 		}
 	}
-	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead, PoolSize: s.PoolSize}
+	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead, PoolSize: s.PoolSize, Down: down}
 	t.Site.Certificates, t.Site.AllowUnidentified = c.nodes.Certificates, c.allowUnidentified
 	return c.measure(ctx, t)
 }
@@ -184,6 +245,8 @@ const (
 	// childEnd is how long an interrupted child process has to release its
 	// locks before it is killed.
 	childEnd = 10 * time.Second
+	// cleanupTimeout limits deleteAuxiliary.
+	cleanupTimeout = time.Minute
 )
 
 // errHung indicates that a measurement timed out.

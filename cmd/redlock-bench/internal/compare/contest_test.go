@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
@@ -25,7 +26,10 @@ func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
 		}
 		return figures{Seconds: 1, Rate: 5}, nil
 	}}
-	all := c.run(t.Context())
+	all, err := c.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	if got := strings.Join(order, " "); got != "quorumlock redsync redislock redsync redislock quorumlock" {
 		t.Errorf("got order %s, want it rotated by one in the second repetition", got)
 	}
@@ -48,5 +52,18 @@ func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 	}}.report(ctx)
 	if err != nil || !r.Interrupted || len(r.Taken) != 2 || len(r.Scenes) != 1 {
 		t.Errorf("%v, %+v", err, r)
+	}
+}
+
+func TestRunDeletesAuxiliaryKeys(t *testing.T) {
+	servers, s := startRemote(t, "-modes uncontended -with quorumlock -c 1 -reps 1")
+	var key string
+	_, err := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
+		key = in.Site.Prefix + "k" + keyname.CounterMark
+		servers[1].Do("set", key, 1)
+		return figures{Rate: 5}, nil
+	}}.run(t.Context())
+	if err != nil || key == "" || servers[1].Has(key) {
+		t.Errorf("counter %q was not deleted (error: %v)", key, err)
 	}
 }

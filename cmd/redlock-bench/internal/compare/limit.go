@@ -21,6 +21,10 @@ import (
 // limit.
 const benchmark = "redis-benchmark"
 
+// benchmarkGrace is how long redis-benchmark may run beyond its expected
+// duration. Tests shorten it.
+var benchmarkGrace = childGrace
+
 // releaseScript is the standard compare-and-delete script of a single-node
 // lock.
 const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
@@ -75,9 +79,9 @@ func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, com
 			"-c", strconv.Itoa(min(sc.Workers, 4)), "-P", strconv.Itoa(max(1, sc.Workers/4)),
 		}
 		began := time.Now()
-		out, err := exec.CommandContext(ctx, program, append(args, command...)...).Output()
+		out, err := sc.runBenchmark(ctx, program, append(args, command...))
 		if err != nil {
-			return 0, fmt.Errorf("%s: %w", benchmark, err)
+			return 0, err
 		}
 		rate, ok := parseRate(out)
 		if !ok {
@@ -87,6 +91,22 @@ func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, com
 			return rate, nil
 		}
 	}
+}
+
+// runBenchmark runs redis-benchmark, which has no timeout of its own, and returns
+// its output. If it takes too long, the error wraps errHung.
+func (sc scenario) runBenchmark(ctx context.Context, program string, args []string) ([]byte, error) {
+	limit := 4*sc.Length + benchmarkGrace // at a steady rate, a run lasts up to 2*sc.Length
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, program, args...).Output()
+	if err == nil {
+		return out, nil
+	}
+	if context.Cause(ctx) == errHung {
+		return nil, fmt.Errorf("%w: %s timed out after %v", errHung, benchmark, limit)
+	}
+	return nil, fmt.Errorf("%s: %w", benchmark, err)
 }
 
 // parseRate returns the requests per second in redis-benchmark's CSV output, and

@@ -1,11 +1,16 @@
 package compare
 
 import (
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestCommandRateRejectsUnexpectedOutput(t *testing.T) {
@@ -22,5 +27,21 @@ func TestCommandRateRejectsUnexpectedOutput(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "unexpected output") {
 			t.Errorf("output %q: error %v, want unexpected output", out, err)
 		}
+	}
+}
+
+func TestCommandRateTimesOutOnHungServer(t *testing.T) {
+	program, err := exec.LookPath(benchmark)
+	if err != nil {
+		t.Skip(err)
+	}
+	s := redisproc.StartForTest(t, redisproc.Options{})
+	if err := s.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	setDuration(t, &benchmarkGrace, 100*time.Millisecond)
+	_, err = scenario{Workers: 1}.commandRate(t.Context(), program, "redis://"+s.Addr(), []string{"PING"})
+	if !errors.Is(err, errHung) {
+		t.Errorf("got %v, want %v", err, errHung)
 	}
 }

@@ -134,12 +134,15 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 }
 
 // left returns the number of lock keys on the servers that were not killed, or
-// nil if a scan fails.
+// nil if another server is down or a scan fails.
 func (t task) left(ctx context.Context, m meter) *int {
 	count := 0
 	for i, d := range m.servers {
 		if t.Act == nodes.Kill && i < t.Nodes {
 			continue
+		}
+		if slices.Contains(m.down, i) {
+			return nil
 		}
 		locks, _, err := cluster.Keys(ctx, d, t.Site.Prefix)
 		if err != nil {

@@ -23,6 +23,7 @@ type comparison struct {
 	Aims     []aim              `json:"aims"`
 	Taken    measurements       `json:"measurements"` // raw data for Scenes and Aims
 
+	Stopped    string       `json:"stopped,omitempty"`                 // the outage that ended the comparison early
 	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the worse of two pools
 	StrictCost []strictCost `json:"strict_cost,omitempty"`
 }
@@ -50,7 +51,8 @@ type measurement struct {
 	Who        string   `json:"who"`
 	Repetition int      `json:"repetition"` // starts at 1
 	Figures    *figures `json:"figures,omitempty"`
-	Error      string   `json:"error,omitempty"` // set if Figures is nil
+	Error      string   `json:"error,omitempty"`      // set if Figures is nil
+	NodesDown  []int    `json:"nodes_down,omitempty"` // servers, from 1, that were unavailable before or after the run
 	pool
 }
 

@@ -243,7 +243,7 @@ func (r comparison) Warnings() (all []string) {
 	if r.Interrupted {
 		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Taken)+len(r.OtherPool), "measurement")))
 	}
-	return all
+	return append(all, r.outageWarnings()...)
 }
 
 // writeText prints the comparison for a terminal.

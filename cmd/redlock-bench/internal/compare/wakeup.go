@@ -16,6 +16,10 @@ import (
 // referenceCycles is the number of uncontended cycles that the wakeup mode times.
 const referenceCycles = 200
 
+// referenceLimit ends those cycles early, because a library may wait for a hung node
+// in each.
+const referenceLimit = 10 * time.Second
+
 // wakeUp returns the scenario in which one client waits for another. The hold is long
 // enough for a client that polls to reach its longest pause.
 func (s compareSettings) wakeUp() []scenario {
@@ -35,7 +39,10 @@ func (t task) measureWakeUp(ctx context.Context, lockers []peer.Locker) (f figur
 		return f, err
 	}
 	c := load.Config{Lockers: lockers, Workers: 1, Cycles: referenceCycles, Keys: load.DistinctKeys}.Start(ctx, time.Now())
-	<-c.Done()
+	select {
+	case <-c.Done():
+	case <-time.After(referenceLimit):
+	}
 	c.Stop(stopTimeout)
 	cycle := load.Summarize(c.Between(0, load.Forever)).Cycle.Latency()
 	if cycle == nil {
