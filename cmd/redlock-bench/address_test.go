@@ -63,3 +63,17 @@ func TestCommandsExplainTLSMismatch(t *testing.T) {
 		bench.Check(t, cli.ExitFailure, want, "run", "-nodes", url)
 	}
 }
+
+func TestLoadReadsEnvironmentOnlyIfAsked(t *testing.T) {
+	bench.Check(t, cli.ExitUsage, cli.NodesEnv+" has no addresses", onNodes(shortRun, "env")...)
+	clients, urls := startWithDocumentedACL(t)
+	sendAll(t, "ACL SETUSER locker ~redlock-bench:* +scan", clients...)
+	t.Setenv(cli.NodesEnv, strings.Join(urls, "\n"))
+	addr := clients[0].Options().Addr
+	if text := bench.Check(t, cli.ExitOK, addr, onNodes(shortRun+" -durable -json -", "env")...); strings.Contains(text, "hunter2") {
+		t.Errorf("the report has the password: %s", text)
+	}
+	bench.Check(t, cli.ExitOK, `"nodes": "remote"`, onNodes(shortCompare+" -with redsync -json -", "env")...)
+	bench.Check(t, cli.ExitOK, `"nodes": "embedded"`, strings.Fields(shortRun+" -json -")...)
+	bench.Check(t, cli.ExitUsage, "cannot inject faults", "drill", "-nodes", "env")
+}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/compare"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
@@ -205,20 +204,6 @@ func TestRunReportsRTTAndBusyKey(t *testing.T) {
 	}
 }
 
-// A run that acquired no lock has checked nothing and must not pass.
-func TestRunWithoutALockIsNotClean(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	// The nodes have just started, so all of them are quarantined.
-	bench.Check(t, cli.ExitFailure, "no lock was acquired", "run", "-nodes", strings.Join(c.URLs, ","), "-d", "50ms", "-ttl", "10s")
-}
-
 // Only the test binary of a main package records the versions of its dependencies.
 func TestCompareReportsLibraryVersions(t *testing.T) {
 	if testing.Short() {
@@ -226,4 +211,18 @@ func TestCompareReportsLibraryVersions(t *testing.T) {
 	}
 	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,redsync -c 1 -reps 1 -d 100ms"
 	bench.Check(t, cli.ExitOK, "redsync, v4.18.1", strings.Fields(args)...)
+}
+
+func TestFlagIsNotTakenForFileName(t *testing.T) {
+	_, urls := clitest.StartRedis(t)
+	t.Chdir(t.TempDir())
+	for _, line := range []string{
+		"doctor -json -strict", "doctor -cacert -strict", "init -json -fenced", "locks -json -all", "run -json -strict", "run -history -fair",
+		"drill -json -strict", "compare -json -quick", "compare -html -quick", "compare -svg -quick", "compare -write -quick",
+	} {
+		bench.Check(t, cli.ExitUsage, "the file name is missing", onNodes(line, urls...)...)
+	}
+	if files, err := os.ReadDir("."); len(files) > 0 || err != nil {
+		t.Errorf("got files %v, %v", files, err)
+	}
 }

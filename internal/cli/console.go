@@ -74,6 +74,10 @@ func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, er
 	return wrapWriter{c.Stdout}, f, err
 }
 
+// Progress returns a writer for whole lines of standard error. It wraps long lines and
+// replaces unprintable characters.
+func (c Console) Progress() io.Writer { return wrapWriter{c.Stderr} }
+
 // FlagError reports an invalid flag value that was detected after parsing.
 type FlagError struct{ Err error }
 

@@ -32,6 +32,10 @@ const (
 // ErrUnidentified marks the error of a node that denies INFO. Its text is the remedy.
 var ErrUnidentified = errors.New("permit INFO, or pass -allow-unidentified")
 
+// serverAdvice is the remedy for spawn:N on a machine without a server.
+const serverAdvice = `install Redis or Valkey, as with "apt install redis-server" or "brew install redis"; ` +
+	"or use -nodes embedded:5, which needs only Go, but gives no real figures and cannot run a drill"
+
 // Cluster is a set of running nodes.
 type Cluster struct {
 	URLs      []string      // addresses for lockers
@@ -73,6 +77,9 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 			c.URLs, c.stop = append(c.URLs, "redis://"+e.Addr().String()), append(c.stop, e.Close)
 		}
 	case cli.KindSpawn:
+		if _, err := redisproc.Find(); err != nil {
+			return c, fmt.Errorf("%w: %s", err, serverAdvice)
+		}
 		for i := range set.Count {
 			n, err := nodes.Start(ctx, nodes.Processes{}, onDisk)
 			if err != nil {
@@ -152,13 +159,13 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 		s.URL = all[i].String()
 		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 		defer cancel()
-		d, err := c.newMasterClient(connectCtx, all[i], prefix)
+		d, err := c.NewMasterClient(connectCtx, all[i], prefix)
 		if err != nil {
 			return err
 		}
 		defer d.Close()
 		s.Server, err = d.Name(connectCtx)
-		switch denied := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"); {
+		switch denied := deniesInfo(err); {
 		case denied && c.AllowUnidentified:
 			s.Server = "unknown server"
 		case denied:
@@ -178,6 +185,13 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	return found
 }
 
+// deniesInfo reports whether err rejects INFO itself, rather than the SELECT that precedes it
+// on a new connection.
+func deniesInfo(err error) bool {
+	denied := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
+	return denied && !strings.Contains(err.Error(), "'select'")
+}
+
 // DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
 // errors, because those keys expire anyway.
 func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
@@ -186,12 +200,12 @@ func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 		if len(s.auxiliary) == 0 {
 			continue
 		}
-		d, err := c.newMasterClient(ctx, all[i], s.auxiliary[0])
+		d, err := c.NewMasterClient(ctx, all[i], s.auxiliary[0])
 		if err != nil {
 			continue
 		}
 		for some := range slices.Chunk(s.auxiliary, 1000) {
-			d.Unlink(ctx, some...)
+			d.Del(ctx, some...)
 		}
 		d.Close()
 	}
@@ -206,7 +220,7 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 		key := prefix + all[i].Shard.Tag + keyname.Marker
 		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
 		defer cancel()
-		d, err := c.newMasterClient(ctx, all[i], key)
+		d, err := c.NewMasterClient(ctx, all[i], key)
 		if err == nil {
 			defer d.Close()
 			err = d.Del(ctx, key).Err()
@@ -219,9 +233,9 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// newMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
+// NewMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
 // Cluster. The client connects to the current master of key.
-func (c *Cluster) newMasterClient(ctx context.Context, n cli.Node, key string) (nodes.Direct, error) {
+func (c *Cluster) NewMasterClient(ctx context.Context, n cli.Node, key string) (nodes.Direct, error) {
 	masters, err := c.connector.FindMasters(ctx, n, key)
 	if err != nil {
 		return nodes.Direct{}, err
@@ -258,14 +272,20 @@ func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 }
 
 // CheckUsable returns an error if a node already has a lock key under the inspected
-// prefix, or if fewer than a majority of the nodes responded.
+// prefix, or if fewer than a majority of the nodes responded, even with an error.
 func CheckUsable(found []NodeState) error {
 	keys, notAsked := Leftovers(found)
 	if len(keys) > 0 {
 		return fmt.Errorf("run not started: %s already has key %q under this run's prefix; the key was not modified", keys[0].Node, keys[0].Key)
 	}
-	if need := quorum.Majority(len(found)); len(found)-len(notAsked) < need {
-		errs := []error{fmt.Errorf("no quorum: %d of %d nodes reachable, need %d", len(found)-len(notAsked), len(found), need)}
+	reachable := len(found)
+	for _, s := range notAsked {
+		if _, replied := errors.AsType[redis.Error](s.Err); !replied {
+			reachable--
+		}
+	}
+	if need := quorum.Majority(len(found)); reachable < need {
+		errs := []error{fmt.Errorf("no quorum: %d of %d nodes reachable, need %d", reachable, len(found), need)}
 		for _, s := range notAsked {
 			errs = append(errs, fmt.Errorf("%s: %w", s.URL, s.Err))
 		}

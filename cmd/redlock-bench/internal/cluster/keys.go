@@ -12,6 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
+// KeyRoot is the start of every key that a benchmark writes.
+const KeyRoot = "redlock-bench:"
+
 // Keys returns the keys on d that start with prefix, split into locks and the auxiliary
 // keys that may outlive a lock: fence counters, and the queues, flag and reservations
 // of Config.Fair. One of the last three counts as a lock if it never expires. Marker

@@ -58,10 +58,10 @@ func parseCompare(args []string) (compareSettings, error) {
 	cli.DurationFlag(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
-	fs.StringVar(&s.json, "json", "", "")
-	fs.StringVar(&s.html, "html", "", "")
-	fs.StringVar(&s.svg, "svg", "", "")
-	fs.StringVar(&s.write, "write", "", "")
+	cli.FileFlag(fs, &s.json, "json")
+	cli.FileFlag(fs, &s.html, "html")
+	cli.FileFlag(fs, &s.svg, "svg")
+	cli.FileFlag(fs, &s.write, "write")
 	given, err := cli.ParseFlags(fs, args)
 	if err != nil {
 		return s, err
@@ -164,7 +164,7 @@ func Command(args []string, c cli.Console) (int, error) {
 			}
 			defer image.Close()
 		}
-		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: measureInChild}).report(ctx); err != nil {
+		if r, err = (contest{compareSettings: s, say: c.Progress(), measure: measureInChild}).report(ctx); err != nil {
 			return r, err
 		}
 		r.writeText(text)

@@ -1,15 +1,11 @@
 package compare
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -17,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // A contest runs the measurements of a comparison.
@@ -38,17 +33,8 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	for _, l := range c.peers {
 		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: peer.Version(l.Module)})
 	}
-	on, err := cluster.Start(ctx, c.nodes, false)
+	found, err := c.awaitNodes(ctx)
 	if err != nil {
-		return r, err
-	}
-	on.AllowUnidentified = c.allowUnidentified
-	found := on.Inspect(ctx, load.NewKeyPrefix(c.nodes))
-	err = cluster.CheckUsable(found)
-	if ctx.Err() != nil {
-		err = fmt.Errorf("interrupted during setup: %w", ctx.Err())
-	}
-	if err := errors.Join(err, on.Close()); err != nil {
 		return r, err
 	}
 	for _, node := range found {
@@ -68,44 +54,6 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		r.Aims = r.Taken.aims()
 	}
 	return r, nil
-}
-
-// A step is a planned measurement.
-type step struct {
-	scenario
-	pool
-	who        string
-	repetition int
-}
-
-// title describes the step for a progress message.
-func (s step) title() string {
-	title := s.Title + ": " + titleOf(s.who)
-	if s.Pool == poolLarger {
-		title += fmt.Sprintf(", %d connections", s.PoolSize)
-	}
-	return title
-}
-
-// plan returns a step for each repetition, scenario, library and pool. The order
-// of the libraries and of their pools rotates between repetitions.
-func (s compareSettings) plan() (steps []step) {
-	for rep := 1; rep <= s.reps; rep++ {
-		for _, sc := range s.scenarios() {
-			once := sc.Mode == modeAlive || sc.Mode == modeIdle // slow, and one run shows whether the client keeps up
-			if once && rep > 1 {
-				continue
-			}
-			for i := range sc.subjects {
-				who := sc.subjects[(i+rep-1)%len(sc.subjects)]
-				pools := s.pools(sc, who)
-				for j := range pools {
-					steps = append(steps, step{scenario: sc, pool: pools[(j+rep-1)%len(pools)], who: who, repetition: rep})
-				}
-			}
-		}
-	}
-	return steps
 }
 
 // run takes the planned measurements. If ctx is canceled, it returns the
@@ -136,8 +84,7 @@ func (c contest) run(ctx context.Context) (all measurements, stopped error) {
 		}
 		all = append(all, t)
 		left := time.Since(began) / time.Duration(len(all)) * time.Duration(len(steps)-len(all))
-		fmt.Fprint(c.say, cli.Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s\n",
-			len(all), len(steps), left.Round(time.Second), s.title(), said)))
+		fmt.Fprintf(c.say, "%3d of %d, %v left: %s: %s\n", len(all), len(steps), left.Round(time.Second), s.title(), said)
 	}
 	return all, nil
 }
@@ -167,6 +114,9 @@ func (c contest) takeStep(ctx context.Context, s step, before health) (t measure
 	t.Figures = &f
 	return t, after
 }
+
+// cleanupTimeout limits deleteAuxiliary.
+const cleanupTimeout = time.Minute
 
 // deleteAuxiliary deletes the auxiliary keys under prefix from the available
 // servers. It ignores errors, because those keys expire anyway.
@@ -233,58 +183,15 @@ func (c contest) runStep(ctx context.Context, s step, prefix string, down []int)
 			return f, err
 		}
 	}
-	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead, PoolSize: s.PoolSize, Down: down}
-	t.Site.Certificates, t.Site.AllowUnidentified = c.nodes.Certificates, c.allowUnidentified
+	t.Site = c.site(on, prefix)
+	t.Site.PoolSize, t.Site.Down = s.PoolSize, down
 	return c.measure(ctx, t)
 }
 
-const (
-	// childGrace is how long a child process may run beyond its scenario's
-	// planned duration.
-	childGrace = time.Minute
-	// childEnd is how long an interrupted child process has to release its
-	// locks before it is killed.
-	childEnd = 10 * time.Second
-	// cleanupTimeout limits deleteAuxiliary.
-	cleanupTimeout = time.Minute
-)
-
-// errHung indicates that a measurement timed out.
-var errHung = errors.New("hung")
-
-// measureInChild runs t in a child process. If the child times out, the error
-// wraps errHung.
-func measureInChild(ctx context.Context, t task) (f figures, err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return f, err
+// site returns the settings with which every library uses the nodes.
+func (s compareSettings) site(on *cluster.Cluster, prefix string) peer.Site {
+	return peer.Site{
+		URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || s.durable, Lead: on.ClockLead,
+		Certificates: s.nodes.Certificates, AllowUnidentified: s.allowUnidentified,
 	}
-	limit := t.WarmUp + t.Length + t.Faulty + t.After + t.TTL/3 + childGrace
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, self, MeasureName)
-	proc.SetProcessGroup(cmd) // so that Ctrl-C reaches the child only once, through Cancel
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = childEnd
-	var out, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &stderr
-	in, err := cmd.StdinPipe() // kept open, so that EOF means the parent has exited
-	if err != nil {
-		return f, err
-	}
-	if err := cmd.Start(); err != nil {
-		return f, err
-	}
-	told := json.NewEncoder(in).Encode(t)
-	ended := cmd.Wait()
-	var a taskResult
-	switch err := json.Unmarshal(out.Bytes(), &a); {
-	case context.Cause(ctx) == errHung:
-		return f, fmt.Errorf("%w: measurement timed out after %v", errHung, limit)
-	case err != nil:
-		return f, errors.Join(told, ended, errors.New(output.Truncate(stderr.String(), 1000)))
-	case a.Error != "":
-		return f, errors.New(a.Error)
-	}
-	return *a.Figures, nil
 }

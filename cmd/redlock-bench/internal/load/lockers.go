@@ -19,9 +19,9 @@ func NewKeyPrefix(nodes cli.NodeSet) string {
 	b := make([]byte, 8)
 	rand.Read(b) // never fails
 	if nodes.HasShards() {
-		return "redlock-bench:" + hex.EncodeToString(b) + ":"
+		return cluster.KeyRoot + hex.EncodeToString(b) + ":"
 	}
-	return "redlock-bench:{" + hex.EncodeToString(b) + "}:"
+	return cluster.KeyRoot + "{" + hex.EncodeToString(b) + "}:"
 }
 
 // WarmUp acquires and releases a lock with each locker, to establish connections before

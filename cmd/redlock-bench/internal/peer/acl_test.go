@@ -15,7 +15,7 @@ func restrictedSite(t *testing.T, l Lock) (*redisproc.TestServer, Site) {
 	s := redisproc.StartForTest(t, redisproc.Options{})
 	s.Do("acl", "setuser", "bench", "on", ">secret", "~test:*", "+set", "+get", "+mget", "+del", "+pttl", "+pexpire", "+eval", "+evalsha")
 	for _, command := range l.Commands {
-		s.Do("acl", "setuser", "bench", "+"+strings.Join(command, "|"))
+		s.Do("acl", "setuser", "bench", "+"+command)
 	}
 	return s, Site{URLs: []string{"redis://bench:secret@" + s.Addr()}, Prefix: "test:"}
 }

@@ -26,9 +26,8 @@ type Lock struct {
 	Optional bool `json:"-"` // whether a comparison omits the library unless it is named
 
 	// Commands lists what an ACL must permit besides SET, GET, MGET, DEL, PTTL,
-	// PEXPIRE, EVAL and EVALSHA. Each entry is a command and its subcommand, if
-	// any. It is nil for quorumlock, whose needs depend on its Config.
-	Commands [][]string `json:"-"`
+	// PEXPIRE, EVAL and EVALSHA, in ACL notation. It omits the needs of Config.Fair.
+	Commands []string `json:"-"`
 
 	Does    []string `json:"promises"`         // guarantees that the library provides
 	DoesNot []string `json:"does_not_promise"` // notable guarantees that it lacks

@@ -31,16 +31,17 @@ var quorumLock = Lock{
 		"quarantine of restarted nodes",
 	},
 	DoesNot: []string{"FIFO order across clients"},
-	open:    func(s Site) (Locker, error) { return Dialer(s.Certificates)(s.URLs, s.quorumConfig()) },
+	open:    func(s Site) (Locker, error) { return Dialer(s.Certificates)(s.URLs, s.QuorumConfig()) },
 }
 
 var fencedLock = Lock{
 	Name: "quorumlock-fenced", Title: "quorumlock, fenced", Module: quorumLock.Module, Renews: true,
-	Setup:   "quorumlock's settings, plus Fenced",
-	Does:    append([]string{"fencing tokens that increase with each lease"}, quorumLock.Does...),
-	DoesNot: quorumLock.DoesNot,
+	Setup:    "quorumlock's settings, plus Fenced",
+	Commands: []string{"exists", "time"},
+	Does:     append([]string{"fencing tokens that increase with each lease"}, quorumLock.Does...),
+	DoesNot:  quorumLock.DoesNot,
 	open: func(s Site) (Locker, error) {
-		cfg := s.quorumConfig()
+		cfg := s.QuorumConfig()
 		cfg.Fenced = true
 		return Dialer(s.Certificates)(s.URLs, cfg)
 	},
@@ -56,7 +57,7 @@ var strictLock = Lock{
 	Does:    append([]string{"quarantine after a flush, failover or clock jump"}, quorumLock.Does...),
 	DoesNot: quorumLock.DoesNot,
 	open: func(s Site) (Locker, error) {
-		cfg := s.quorumConfig()
+		cfg := s.QuorumConfig()
 		cfg.Strict = true
 		nodes, err := admin.ParseNodes(s.URLs, s.Certificates)
 		if err == nil {
@@ -78,7 +79,7 @@ var fairLock = Lock{
 	Does:    append([]string{"clients served in order of arrival", "notification of the next waiter"}, quorumLock.Does...),
 	DoesNot: []string{"order during faults", "a turn for clients without Fair"},
 	open: func(s Site) (Locker, error) {
-		cfg := s.quorumConfig()
+		cfg := s.QuorumConfig()
 		cfg.Fair = true
 		return Dialer(s.Certificates)(s.URLs, cfg)
 	},
@@ -95,8 +96,11 @@ var singleLock = Lock{
 	open:    quorumLock.open,
 }
 
-// quorumConfig returns the settings that all variants of quorumlock share.
-func (s Site) quorumConfig() redlock.Config {
+// IsQuorumlock reports whether l is a variant of quorumlock.
+func (l Lock) IsQuorumlock() bool { return l.Module == quorumLock.Module }
+
+// QuorumConfig returns the settings that all variants of quorumlock share.
+func (s Site) QuorumConfig() redlock.Config {
 	return redlock.Config{
 		TTL:          cmp.Or(s.TTL, quorumTTL),
 		MaxTTL:       max(s.TTL, quorumMaxTTL),

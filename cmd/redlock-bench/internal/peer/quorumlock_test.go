@@ -35,7 +35,7 @@ func TestQuorumlockSettingsAreLibraryDefaults(t *testing.T) {
 
 func TestQuorumConfigRaisesMaxTTLOnlyForLongTTL(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{0: quorumMaxTTL, time.Second: quorumMaxTTL, time.Hour: time.Hour} {
-		if got := (Site{TTL: ttl}).quorumConfig().MaxTTL; got != want {
+		if got := (Site{TTL: ttl}).QuorumConfig().MaxTTL; got != want {
 			t.Errorf("TTL %v: MaxTTL is %v, want %v", ttl, got, want)
 		}
 	}

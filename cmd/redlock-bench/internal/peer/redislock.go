@@ -25,7 +25,7 @@ var redislockLock = Lock{
 		"tolerance of node failure", "fencing tokens", "renewal", "loss notification", "fairness",
 	},
 	// The script calls MSET only if go-redis resends it after a lost reply.
-	Commands: [][]string{{"msetnx"}, {"getrange"}, {"mset"}},
+	Commands: []string{"msetnx", "getrange", "mset"},
 	open:     openRedislock,
 }
 

@@ -28,7 +28,7 @@ var rueidisLock = Lock{
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "fairness", "reporting of release errors",
 	},
-	Commands: [][]string{{"client", "tracking"}, {"pexpireat"}},
+	Commands: []string{"client|tracking", "pexpireat"},
 	open:     func(s Site) (Locker, error) { return openRueidis(s, rueidisTuned) },
 }
 

@@ -74,7 +74,7 @@ func lockerOn(b *testing.B, kind string, s settings) *redlock.Locker {
 	cfg := s.config(c, "bench:")
 	cfg.NodeTimeout = cfg.TTL / 4 // avoid timeouts on a busy machine
 	if s.strict {
-		if _, err := s.prepareStrict(b.Context(), c.URLs, cfg); err != nil {
+		if err := s.initNodes(b.Context(), &testbed{Cluster: c}, cfg); err != nil {
 			b.Fatal(err)
 		}
 	}

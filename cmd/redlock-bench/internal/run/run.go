@@ -26,7 +26,7 @@ func parseRun(args []string) (settings, error) {
 	cli.IntFlag(fs, &s.cycles, "n", 1_000_000_000)
 	cli.IntFlag(fs, &s.busy, "busy", 100_000)
 	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
-	fs.StringVar(&s.history, "history", "", "")
+	cli.FileFlag(fs, &s.history, "history")
 	given, err := cli.ParseFlags(fs, args)
 	if err != nil {
 		return s, err

@@ -2,12 +2,15 @@ package run
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/preflight"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -16,6 +19,7 @@ import (
 // A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
+	checked     preflight.Result
 	lockers     []peer.Locker // with -busy, the last one holds the busy key
 	quarantines *quarantineFeed
 }
@@ -31,32 +35,34 @@ func (s session) prepare(ctx context.Context, on *testbed, prefix string) ([]clu
 			return nil, err
 		}
 	}
-	found := c.Inspect(ctx, prefix)
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("interrupted during setup: %w", ctx.Err())
-	}
-	if err := cluster.CheckUsable(found); err != nil {
-		return nil, s.suggestBestEffort(err)
+	var err error
+	if on.checked, err = s.checkNodes(ctx, c, prefix); err != nil {
+		return nil, err
 	}
 	if s.flushes() {
 		if err := checkFlushable(ctx, c); err != nil {
 			return nil, err
 		}
 	}
-	return found, nil
+	return on.checked.Nodes, nil
+}
+
+// checkNodes checks that the lockers of the session can get a quorum on c.
+func (s settings) checkNodes(ctx context.Context, c *cluster.Cluster, prefix string) (preflight.Result, error) {
+	result, err := preflight.Plan{Nodes: s.nodes, Config: s.config(c, prefix)}.Check(ctx, c)
+	return result, s.suggestBestEffort(err)
 }
 
 // connect adds the lockers to on, and waits for a quorum if necessary. The caller must close
 // the lockers, even if there is an error.
 func (s session) connect(ctx context.Context, on *testbed, prefix string) (err error) {
 	cfg := s.config(on.Cluster, prefix)
-	wait, why := s.quarantine(), "after they start"
-	if s.strict {
-		why = "after they get the marker key of this run's prefix"
-		if wait, err = s.prepareStrict(ctx, on.URLs, cfg); err != nil {
+	if s.strict && s.nodes.Kind != cli.KindRemote {
+		if err := s.initNodes(ctx, on, cfg); err != nil {
 			return err
 		}
 	}
+	on.checked.PrintWarnings(s.text)
 	if on.quarantines, err = newQuarantineFeed(on.URLs); err != nil {
 		return err
 	}
@@ -68,10 +74,49 @@ func (s session) connect(ctx context.Context, on *testbed, prefix string) (err e
 		}
 		on.lockers = append(on.lockers, l)
 	}
-	if s.isDrill() || s.strict {
-		if err := s.awaitQuorum(ctx, *on, wait, why); err != nil {
+	return s.awaitQuorum(ctx, *on)
+}
+
+// initNodes writes the markers of -strict, and checks the nodes again. That is safe even on
+// Compose nodes, because no lock was ever held under the session's prefix.
+func (s settings) initNodes(ctx context.Context, on *testbed, cfg redlock.Config) error {
+	all, err := redlock.ParseNodes(on.URLs...)
+	if err != nil {
+		return err
+	}
+	if err := redlock.Init(ctx, all, cfg); err != nil {
+		return err
+	}
+	on.checked, err = s.checkNodes(ctx, on.Cluster, cfg.KeyPrefix)
+	return err
+}
+
+// errNoLoad marks the error of a session whose nodes passed the check, but failed before
+// the load. Such a session still has a report.
+var errNoLoad = errors.New("the load did not start")
+
+// awaitQuorum counts down the quarantine if no majority can vote, and then waits until every
+// locker has acquired a lock.
+func (s session) awaitQuorum(ctx context.Context, on testbed) error {
+	if on.checked.HasQuorum && !s.isDrill() && !s.strict {
+		return nil // a run's timeline shows any remaining failure
+	}
+	if !on.checked.HasQuorum {
+		why := "because they may have restarted and lost locks"
+		if s.strict {
+			why = "after they get the marker key of this run's prefix"
+		}
+		fmt.Fprintf(s.text, "\nwaiting for a quorum: nodes cannot vote for %v %s\n", on.checked.Quarantine, why)
+		if err := preflight.CountDown(ctx, s.text, on.checked.Quarantine); err != nil {
 			return err
 		}
+	}
+	err := load.WarmUp(ctx, on.lockers, warmUpTimeout)
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted during setup: %w", ctx.Err())
+	case err != nil:
+		return fmt.Errorf("%w: %w", errNoLoad, err)
 	}
 	return nil
 }

@@ -1,0 +1,140 @@
+package preflight
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/redlock"
+	locknode "github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A node holds what the check has learned about one node.
+type node struct {
+	cli.Node
+	state cluster.NodeState
+	audit redlock.NodeReport
+
+	exclusion string   // why waiting will not let the node vote, with the fix; or ""
+	risks     []string // the audit's other problems and warnings
+	denied    []string // the commands of the plan that the ACL denies
+}
+
+// newNode returns node i of report. It omits the findings about permissions, because one
+// list of grants replaces them.
+func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i int) node {
+	n := node{Node: listed, state: state, audit: report.Nodes[i]}
+	for _, f := range report.Findings {
+		if f.Node != n.audit.Node || f.Severity == redlock.Note || strings.Contains(f.Text, setUser) {
+			continue
+		}
+		switch {
+		case n.audit.Votes || !strings.HasPrefix(f.Text, n.audit.WhyNot):
+			n.risks = append(n.risks, f.Text)
+		case n.audit.QuarantinedS == 0:
+			n.exclusion = f.Text
+		}
+	}
+	return n
+}
+
+// isExcluded reports whether the audit has found a reason, other than a quarantine, why n
+// cannot vote. A node that was only too slow for the audit may still serve the load.
+func (n node) isExcluded() bool {
+	return n.audit.Facts != nil && !n.audit.Votes && n.audit.QuarantinedS == 0
+}
+
+var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: " +
+	"pass -durable if it will not restart meanwhile, or use the run command")
+
+// waitsInVain reports whether n is quarantined for every new client. A comparison starts one
+// for each measurement.
+func (p Plan) waitsInVain(n node) bool {
+	return p.Comparison && n.audit.QuarantineCause == locknode.CauseNewVoter
+}
+
+// findObstacles returns the reasons why the benchmark cannot use n, which is one of all.
+func (p Plan) findObstacles(n node, all []node) (faults []error) {
+	canLock := !n.isExcluded() && !n.isOneOfSeveralShards() && !p.waitsInVain(n)
+	if canLock && p.canRelease(n) && n.state.Err == nil {
+		return nil
+	}
+	if n.audit.Facts == nil {
+		return []error{p.explainRejection(n)}
+	}
+	switch {
+	case n.isOneOfSeveralShards():
+		first := slices.IndexFunc(all, node.isOneOfSeveralShards)
+		faults = append(faults, p.suggestClusterURL(all[first]))
+	case errors.Is(n.state.Err, cluster.ErrUnidentified):
+		faults = append(faults, n.state.Err)
+	case p.waitsInVain(n):
+		faults = append(faults, errNoUptime)
+	case n.exclusion != "":
+		faults = append(faults, p.reword(n.exclusion))
+	case n.state.Err != nil && !slices.Contains(n.denied, "scan"):
+		faults = append(faults, n.state.Err)
+	}
+	if rules := p.missingRules(n); len(rules) > 0 {
+		faults = append(faults, fmt.Errorf("the user lacks permissions; on each server, run:\n  %s", grantCommand(n, rules)))
+	}
+	if len(faults) == 0 {
+		faults = append(faults, p.reword(n.audit.WhyNot))
+	}
+	return faults
+}
+
+// explainRejection returns the error of a node that could be neither inspected nor audited.
+func (p Plan) explainRejection(n node) error {
+	_, replied := errors.AsType[redis.Error](n.state.Err)
+	switch {
+	case redis.HasErrorPrefix(n.state.Err, "NOPERM"):
+		return fmt.Errorf("%w; other permissions could not be tested, so grant all of these:\n  %s", n.state.Err, grantCommand(n, p.allRules(n)))
+	case replied && n.exclusion != "":
+		return p.reword(n.exclusion)
+	}
+	return n.state.Err
+}
+
+// findWarnings returns the faults of a node that the benchmark can use.
+func (p Plan) findWarnings(n node) (faults []error) {
+	if rules := p.missingRules(n); len(rules) > 0 {
+		faults = append(faults, fmt.Errorf("some calls may fail, because the user lacks permissions; on each server, run:\n  %s", grantCommand(n, rules)))
+	}
+	for _, text := range n.risks {
+		faults = append(faults, p.reword(text))
+	}
+	return faults
+}
+
+// flagNames replaces the library's settings with the commands' flags.
+var flagNames = strings.NewReplacer(
+	"set Config.BestEffort (-best-effort)", "pass -best-effort",
+	"set Config.AllowUnidentified (-allow-unidentified in the commands)", "pass -allow-unidentified",
+	", or a cluster client with Open or FromShards", "",
+	"raise NodeTimeout, up to a quarter of the TTL, or move the node closer", "run closer to the node, lower -rtt, or raise the -node-timeout of a drill",
+	"Config.Strict", "-strict",
+	"Config.Fenced", "-fenced",
+	"Config.AllowUnidentified", "-allow-unidentified",
+	"Config.DurableNodes", "-durable",
+	"unset DurableNodes", "omit -durable",
+	"unset Strict", "omit -strict",
+)
+
+// movingAdvice matches the audit's link for moving a service's locks to another server.
+var movingAdvice = regexp.MustCompile(` \(to move safely, [^)]*\)`)
+
+// reword adapts a finding of the audit to the user of a benchmark.
+func (p Plan) reword(finding string) error {
+	text := flagNames.Replace(movingAdvice.ReplaceAllString(finding, ""))
+	if p.Comparison {
+		text = strings.NewReplacer("pass -best-effort", "use run -best-effort", "set -strict on all clients", "use run -strict", "-strict", "run -strict").Replace(text)
+	}
+	return errors.New(text)
+}

@@ -1,0 +1,131 @@
+// Package preflight checks the nodes before a benchmark, with the audit that the doctor
+// command uses. It decides whether to measure, to wait for a quarantine, or to stop.
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/internal/admin"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A Plan describes the benchmark that the nodes have to serve.
+type Plan struct {
+	Nodes  cli.NodeSet
+	Config redlock.Config // of the lockers under test
+
+	// Comparison is set for the compare command, which has no flags for a mode. A library
+	// that lacks a permission does not stop it, because the others can still be measured.
+	Comparison bool
+
+	// Commands lists what other libraries or variants need, in ACL notation.
+	Commands []string
+}
+
+// A Result describes nodes on which a benchmark can run.
+type Result struct {
+	Nodes      []cluster.NodeState
+	Warnings   []string      // faults that leave a quorum
+	HasQuorum  bool          // a majority can vote now
+	Quarantine time.Duration // time until the last quarantine ends, in whole seconds
+}
+
+// Check examines the nodes of c, and changes none of their data. If waiting would not give
+// a quorum, the error names each node's fault and its fix.
+func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
+	found := c.Inspect(ctx, p.Config.KeyPrefix)
+	if ctx.Err() != nil {
+		return Result{}, interruption(ctx)
+	}
+	if err := cluster.CheckUsable(found); err != nil {
+		return Result{}, err
+	}
+	report, err := p.audit(ctx, c, found)
+	if err != nil {
+		return Result{}, err
+	}
+	listed := cli.ListNodes(c.URLs)
+	nodes := make([]node, len(listed))
+	cli.FanOut(len(nodes), func(i int) error {
+		nodes[i] = newNode(listed[i], found[i], report, i)
+		if nodes[i].audit.Facts != nil {
+			nodes[i].denied = p.findDenied(ctx, c, nodes[i])
+		}
+		return nil
+	})
+	if ctx.Err() != nil {
+		return Result{}, interruption(ctx)
+	}
+	return p.judge(nodes)
+}
+
+// auditTries is how often a node that has answered before may miss the audit's short timeout.
+const auditTries = 3
+
+// audit audits the nodes of c, whose inspection has returned found.
+func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.NodeState) (*redlock.Report, error) {
+	for try := 1; ; try++ {
+		nodes, err := admin.ParseNodes(c.URLs, p.Nodes.Certificates)
+		if err != nil {
+			return nil, err
+		}
+		report, err := redlock.Audit(ctx, nodes, p.Config)
+		if ctx.Err() != nil {
+			return nil, interruption(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		complete := slices.EqualFunc(report.Nodes, found, func(n redlock.NodeReport, s cluster.NodeState) bool {
+			return n.Facts != nil || s.Err != nil
+		})
+		if complete || try == auditTries {
+			return report, nil
+		}
+	}
+}
+
+// judge returns the result for nodes, or an error if too few of them are usable.
+func (p Plan) judge(nodes []node) (Result, error) {
+	var r Result
+	var obstacles, warnings faultList
+	usable, voters := 0, 0
+	for _, n := range nodes {
+		r.Nodes = append(r.Nodes, n.state)
+		if faults := p.findObstacles(n, nodes); len(faults) > 0 {
+			obstacles.add(n.String(), faults)
+			continue
+		}
+		usable++
+		if n.audit.QuarantinedS == 0 {
+			voters++
+		}
+		r.Quarantine = max(r.Quarantine, time.Duration(math.Ceil(n.audit.QuarantinedS))*time.Second)
+		if p.Nodes.Kind == cli.KindRemote { // the user has not configured any others
+			warnings.add(n.String(), p.findWarnings(n))
+		}
+	}
+	need := quorum.Majority(len(nodes))
+	if usable < need {
+		summary := fmt.Errorf("no quorum: %d of %d nodes usable, need %d", usable, len(nodes), need)
+		return Result{}, errors.Join(summary, errors.Join(obstacles.errors()...))
+	}
+	r.HasQuorum = voters >= need
+	for _, err := range slices.Concat(obstacles.errors(), warnings.errors()) {
+		r.Warnings = append(r.Warnings, err.Error())
+	}
+	return r, nil
+}
+
+// interruption returns the error for a setup whose context is done.
+func interruption(ctx context.Context) error {
+	return fmt.Errorf("interrupted during setup: %w", ctx.Err())
+}
