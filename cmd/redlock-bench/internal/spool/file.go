@@ -1,0 +1,68 @@
+package spool
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"unsafe"
+)
+
+// A tempFile is an array of records on disk. The first write creates the file, and the
+// operating system deletes it when it is closed or the process ends.
+type tempFile[T any] struct{ file *os.File }
+
+// write stores records, starting at index.
+func (f *tempFile[T]) write(records []T, index int64) error {
+	if f.file == nil {
+		file, err := createTemp()
+		if err != nil {
+			return fileError("create", err)
+		}
+		f.file = file
+	}
+	_, err := f.file.WriteAt(asBytes(records), index*sizeOf[T]())
+	return fileError("write", err)
+}
+
+// read fills records, starting at index.
+func (f *tempFile[T]) read(records []T, index int64) error {
+	_, err := f.file.ReadAt(asBytes(records), index*sizeOf[T]())
+	return fileError("read", err)
+}
+
+func (f *tempFile[T]) close() {
+	if f.file != nil {
+		f.file.Close() // the contents no longer matter
+	}
+}
+
+// CheckDir returns an error if a Spool could not write to the temporary directory now.
+func CheckDir() error {
+	var f tempFile[byte]
+	defer f.close()
+	return f.write([]byte{0}, 0)
+}
+
+// fileError adds the directory and the fix to err. It returns nil if err is nil.
+func fileError(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathErr.Err // the path names a file that does not exist
+	}
+	return fmt.Errorf("%s a temporary file in %s: %w: set %s to a writable directory with free space", op, os.TempDir(), err, dirVariable)
+}
+
+func sizeOf[T any]() int64 {
+	var record T
+	return int64(unsafe.Sizeof(record))
+}
+
+// asBytes returns the memory of records. Only this process reads the file, so it needs
+// no portable encoding.
+func asBytes[T any](records []T) []byte {
+	data := unsafe.Pointer(unsafe.SliceData(records))
+	return unsafe.Slice((*byte)(data), int64(len(records))*sizeOf[T]())
+}
