@@ -1,0 +1,92 @@
+// Package journal records a lock history that may not fit in memory, and passes it to
+// package history in parts. The parts give the same results as the whole.
+package journal
+
+import (
+	"cmp"
+	"iter"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/spool"
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
+)
+
+const (
+	// chunkSize is the number of leases that can be recorded without a temporary file.
+	chunkSize = 1 << 16
+	// blockSize is the number of a key's holds between two possible cuts.
+	blockSize = 1 << 11
+)
+
+// A Journal records holds of exclusive locks. Its iterators end early if the temporary
+// file fails, so callers must check Err. It is not safe for concurrent use.
+type Journal struct {
+	records   *spool.Spool[record]
+	keys      []string
+	keyIndex  map[string]int32 // position in keys
+	blockSize int
+}
+
+// A record is a history.Hold without pointers.
+type record struct {
+	key, holder                             int32
+	fence                                   fence.Token
+	called, acquired, until, released, lost time.Duration
+}
+
+// New returns an empty Journal. The caller must close it.
+func New() *Journal { return newJournal(chunkSize, blockSize) }
+
+func newJournal(chunkSize, blockSize int) *Journal {
+	j := &Journal{keyIndex: make(map[string]int32), blockSize: blockSize}
+	j.records = spool.New(chunkSize, j.compare)
+	return j
+}
+
+// compare orders records by key and then by acquisition time.
+func (j *Journal) compare(a, b record) int {
+	if a.key != b.key {
+		return cmp.Compare(j.keys[a.key], j.keys[b.key])
+	}
+	return cmp.Compare(a.acquired, b.acquired)
+}
+
+// Add records h, which must be neither shared nor a slot of a semaphore. Holds may be
+// added in any order.
+func (j *Journal) Add(h history.Hold) {
+	key, known := j.keyIndex[h.Key]
+	if !known {
+		key = int32(len(j.keys))
+		j.keyIndex[h.Key] = key
+		j.keys = append(j.keys, h.Key)
+	}
+	j.records.Add(record{
+		key: key, holder: int32(h.Holder), fence: h.Fence,
+		called: h.Called, acquired: h.Acquired, until: h.Until, released: h.Released, lost: h.Lost,
+	})
+}
+
+// Empty reports whether no hold was added.
+func (j *Journal) Empty() bool { return len(j.keys) == 0 }
+
+// All yields the holds, ordered by key and then by acquisition time.
+func (j *Journal) All() iter.Seq[history.Hold] {
+	return func(yield func(history.Hold) bool) {
+		for r := range j.records.Sorted() {
+			h := history.Hold{
+				Key: j.keys[r.key], Holder: int(r.holder), Fence: r.fence,
+				Called: r.called, Acquired: r.acquired, Until: r.until, Released: r.released, Lost: r.lost,
+			}
+			if !yield(h) {
+				return
+			}
+		}
+	}
+}
+
+// Err returns the first error from the temporary file.
+func (j *Journal) Err() error { return j.records.Err() }
+
+// Close deletes the temporary file.
+func (j *Journal) Close() { j.records.Close() }
