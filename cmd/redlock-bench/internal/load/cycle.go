@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -107,22 +108,56 @@ func (c *Pool) Between(from, to time.Duration) iter.Seq2[int, Cycle] {
 // Forever is a time after the end of every cycle.
 const Forever = time.Duration(1<<63 - 1)
 
-// History returns the recorded leases and writes for the history checker.
-func (c *Pool) History() (run history.Run) {
-	for i, x := range c.Between(0, Forever) {
-		if w := c.workers[i]; x.Acquired != 0 {
-			run.Holds = append(run.Holds, history.Hold{
-				Key: w.names[x.key], Holder: w.id, Fence: x.Fence,
-				Called: x.Called, Acquired: x.Acquired, Until: x.Until, Released: x.Released, Lost: x.Lost,
-			})
+// Drain removes the cycles that ended before the given time, and calls use for each with
+// the index of its worker. Between and History no longer report them.
+func (c *Pool) Drain(before time.Duration, use func(worker int, x Cycle)) {
+	for _, w := range c.workers {
+		for _, x := range w.takeCycles(before) {
+			use(w.index, x)
 		}
 	}
-	for _, w := range c.workers {
-		w.mu.Lock()
-		run.Appends = append(run.Appends, w.appends...)
-		w.mu.Unlock()
+}
+
+// takeCycles removes and returns the cycles that ended before the given time.
+func (w *worker) takeCycles(before time.Duration) []Cycle {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := w.cycles
+	n := len(all)
+	for n > 0 && all[n-1].Ended >= before {
+		n--
+	}
+	w.cycles = slices.Clone(all[n:])
+	return all[:n]
+}
+
+// HoldOf returns the lease that the worker with the given index acquired in cycle x.
+func (c *Pool) HoldOf(worker int, x Cycle) history.Hold {
+	w := c.workers[worker]
+	return history.Hold{
+		Key: w.names[x.key], Holder: w.id, Fence: x.Fence,
+		Called: x.Called, Acquired: x.Acquired, Until: x.Until, Released: x.Released, Lost: x.Lost,
+	}
+}
+
+// History returns the recorded leases for the history checker.
+func (c *Pool) History() (run history.Run) {
+	for i, x := range c.Between(0, Forever) {
+		if x.Acquired != 0 {
+			run.Holds = append(run.Holds, c.HoldOf(i, x))
+		}
 	}
 	return run
+}
+
+// Count returns the number of cycles that ended with result r.
+func (c *Pool) Count(r Result) (n int64) {
+	for _, w := range c.workers {
+		w.mu.Lock()
+		n += w.counts[r]
+		w.mu.Unlock()
+	}
+	return n
 }
 
 // FirstErrors returns the first error of each kind of failure, keyed by its name.
@@ -185,34 +220,45 @@ type Summary struct {
 	FailedAcquire, FailedRelease Durations
 }
 
-// Summarize counts cycles by result and collects their durations, except for interrupted cycles.
-func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
+// NewSummary returns a summary of no cycles.
+func NewSummary() Summary {
 	t := Summary{Failures: make(map[string]int64), Acquire: NewDurations(), Hold: NewDurations(), Release: NewDurations(), Cycle: NewDurations()}
 	t.FailedAcquire, t.FailedRelease = NewDurations(), NewDurations()
 	for _, name := range FailureNames {
 		t.Failures[name] = 0
 	}
+	return t
+}
+
+// Summarize returns a summary of cycles.
+func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
+	t := NewSummary()
 	for _, c := range cycles {
-		switch c.Result {
-		case OK:
-			t.OK++
-			t.Acquire.Add(c.Acquired - c.Due)
-			t.Hold.Add(c.Released - c.Acquired)
-			t.Release.Add(c.Ended - c.Released)
-			t.Cycle.Add(c.Ended - c.Due)
-		case Interrupted:
-			t.Interrupted++
-		default:
-			t.Failed++
-			t.Failures[FailureNames[c.Result-Held]]++
-			if c.Acquired == 0 {
-				t.FailedAcquire.Add(c.Ended - c.Due)
-			} else {
-				t.FailedRelease.Add(c.Ended - c.Released)
-			}
-		}
+		t.Add(c)
 	}
 	return t
+}
+
+// Add counts c by its result and, unless it was interrupted, collects its durations.
+func (t *Summary) Add(c Cycle) {
+	switch c.Result {
+	case OK:
+		t.OK++
+		t.Acquire.Add(c.Acquired - c.Due)
+		t.Hold.Add(c.Released - c.Acquired)
+		t.Release.Add(c.Ended - c.Released)
+		t.Cycle.Add(c.Ended - c.Due)
+	case Interrupted:
+		t.Interrupted++
+	default:
+		t.Failed++
+		t.Failures[FailureNames[c.Result-Held]]++
+		if c.Acquired == 0 {
+			t.FailedAcquire.Add(c.Ended - c.Due)
+		} else {
+			t.FailedRelease.Add(c.Ended - c.Released)
+		}
+	}
 }
 
 // WorkerLog holds the results of one worker, for Replay.
@@ -223,7 +269,7 @@ type WorkerLog struct {
 }
 
 // Replay returns a Pool with fixed results, for testing code that reports them. The
-// pool does not run and supports only Between, History and FirstErrors.
+// pool does not run and supports only Between, Drain, HoldOf, History and FirstErrors.
 func Replay(cfg Config, logs ...WorkerLog) *Pool {
 	c := &Pool{Config: cfg}
 	c.Workers = len(logs)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
@@ -35,8 +36,9 @@ type Config struct {
 	Rate    int                       // cycles started per second by all workers; 0 means back to back
 	Backoff time.Duration             // maximum pause after a failure; 0 means failurePause
 
-	FirstID int            // ID of the first worker, to keep concurrent workloads apart
-	Store   *history.Store // if not nil, receives one append per fenced lease
+	FirstID   int            // ID of the first worker, to keep concurrent workloads apart
+	Store     *journal.Store // if not nil, receives one append per fenced lease
+	CountOnly bool           // keep no cycles, only the results of Count and FirstErrors
 }
 
 const (
@@ -91,7 +93,7 @@ type worker struct {
 
 	mu         sync.Mutex // guards the fields below
 	cycles     []Cycle
-	appends    []history.Append
+	counts     [numResults]int64
 	firstError [numResults]error
 }
 
@@ -266,7 +268,10 @@ func (w *worker) runCycle(due time.Duration) {
 func (w *worker) record(c Cycle, err error) {
 	c.Result = classify(err)
 	w.mu.Lock()
-	w.cycles = append(w.cycles, c)
+	w.counts[c.Result]++
+	if !w.CountOnly {
+		w.cycles = append(w.cycles, c)
+	}
 	if w.firstError[c.Result] == nil {
 		w.firstError[c.Result] = err
 	}
@@ -286,15 +291,9 @@ func (w *worker) write(c Cycle) {
 	w.leases++
 	a := history.Append{
 		Entry:  history.Entry{Key: w.names[c.key], Fence: c.Fence, Element: fmt.Sprintf("%d/%d", w.id, w.leases)},
-		Holder: w.id, Lease: w.leases, Called: w.Now(), Outcome: history.OK,
+		Holder: w.id, Lease: w.leases, Called: w.Now(),
 	}
-	if err := w.Store.Append(a.Key, a.Fence, a.Element); err != nil {
-		a.Outcome = history.Fail // the store fails only for a stale token
-	}
-	a.Returned = w.Now()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.appends = append(w.appends, a)
+	w.Store.Append(a, w.Now)
 }
 
 // acquire makes one attempt if Try is set and the locker supports it. Otherwise

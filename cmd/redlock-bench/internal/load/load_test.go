@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/fence"
@@ -161,24 +164,41 @@ func TestStopAbandonsAndCountsHungCalls(t *testing.T) {
 }
 
 func TestWorkerWritesWithFencingToken(t *testing.T) {
-	store := new(history.Store)
+	store := journal.NewStore()
 	l := &peertest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
 	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
-	run := runLoad(t, t.Context(), one, l).History()
-	run.Log = store.Log()
-	if v := run.Judge(); !v.Clean() || v.Appended != 3 || len(run.Appends) != 3 {
-		t.Errorf("%d of %d appends stored: %v", v.Appended, len(run.Appends), v.Faults())
+	runLoad(t, t.Context(), one, l)
+	if accepted, misplaced := store.Judge(); accepted != 3 || len(misplaced) != 0 {
+		t.Errorf("%d of 3 appends stored: %v", accepted, misplaced)
 	}
-	if a := run.Appends[2]; a.Holder != 7 || a.Lease != 3 || a.Fence != 1003 || a.Outcome != history.OK || a.Returned < a.Called {
-		t.Errorf("append %+v", a)
+	// Reusing the last fencing token makes the checker name the worker's last write.
+	theirs := history.Append{Entry: history.Entry{Key: "k", Fence: 1003, Element: "theirs"}}
+	store.Append(theirs, func() time.Duration { return Forever })
+	if _, misplaced := store.Judge(); len(misplaced) != 1 || !strings.HasSuffix(misplaced[0].What, "lease 3 of holder 7") {
+		t.Errorf("violations %v", misplaced)
 	}
-	// A write with a higher token makes the worker's next write stale.
-	if err := store.Append("k", 5000, "theirs"); err != nil {
-		t.Fatal(err)
+}
+
+func TestDrainRemovesEachCycleOnce(t *testing.T) {
+	c := Replay(Config{}, WorkerLog{Cycles: []Cycle{{Ended: 1}, {Ended: 2}, {Ended: 3}}})
+	for _, step := range []struct {
+		before time.Duration
+		want   []time.Duration
+	}{{2, []time.Duration{1}}, {2, nil}, {Forever, []time.Duration{2, 3}}} {
+		var got []time.Duration
+		c.Drain(step.before, func(_ int, x Cycle) { got = append(got, x.Ended) })
+		if !slices.Equal(got, step.want) {
+			t.Errorf("before %v: got %v, want %v", step.before, got, step.want)
+		}
 	}
-	one.Cycles = 1
-	if a := runLoad(t, t.Context(), one, l).History().Appends[0]; a.Outcome != history.Fail {
-		t.Errorf("append %+v", a)
+}
+
+func TestCountOnlyKeepsNoCycles(t *testing.T) {
+	l := short(10)
+	l.CountOnly = true
+	c := runLoad(t, t.Context(), l, &peertest.FakeLocker{})
+	if kept := len(c.History().Holds); kept != 0 || c.Count(OK) != 10 {
+		t.Errorf("kept %d cycles and counted %d, want 0 and 10", kept, c.Count(OK))
 	}
 }
 

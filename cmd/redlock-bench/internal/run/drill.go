@@ -13,7 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
@@ -127,8 +126,8 @@ func DrillCommand(args []string, c cli.Console) (int, error) {
 // newDrill returns a session for the drill command that prints its report to
 // text.
 func newDrill(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
-		return s.runDrill(ctx, on, r, text)
+	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, rec *recording, r *report) error {
+		return s.runDrill(ctx, on, rec, r, text)
 	}}
 }
 
@@ -154,24 +153,23 @@ func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 		Name: "kept", Workers: s.lockers, Seed: s.seed + 2, Wait: s.ttl, Hold: keptTTLs * s.ttl, Renew: true,
 		Keys: load.SingleKey,
 	})
-	first, store := 0, (*history.Store)(nil)
-	if s.fenced {
-		store = new(history.Store)
-	}
+	first := 0
 	for i := range all {
-		all[i].Lockers, all[i].FirstID, all[i].Store = lockers, first, store
+		all[i].Lockers, all[i].FirstID = lockers, first
 		first += all[i].Workers
 	}
 	return all
 }
 
 // runDrill runs the workloads while injecting the planned faults, then heals
-// all nodes. It adds the results to r and returns the recorded history.
-func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.Writer) (run history.Run, err error) {
+// all nodes. It adds the results to r and the history to rec.
+func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *report, text io.Writer) error {
 	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines, fault: make([]nodes.Fault, len(on.URLs))}
-	loads := s.drillWorkloads(on.lockers)
-	for _, l := range loads {
-		t.pools = append(t.pools, l.Start(ctx, t.epoch))
+	for _, l := range s.drillWorkloads(on.lockers) {
+		if s.fenced {
+			l.Store = rec.store
+		}
+		t.phases = append(t.phases, rec.addPhase(l.Start(ctx, t.epoch)))
 	}
 	acts, calm := make(chan nodes.Played), make(chan struct{})
 	playing, stop := context.WithCancel(ctx)
@@ -186,20 +184,21 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	}()
 	end := t.follow(ctx, s.length, acts, func() { stop(); close(calm) })
 
-	for _, c := range t.pools {
-		own := c.History()
-		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
-		r.Phases = append(r.Phases, summarizePhase(c, own.Holds, 0, end))
-		render(text, "phase", r.Phases[len(r.Phases)-1])
-	}
-	if store := loads[0].Store; store != nil {
-		run.Log = store.Log()
+	for _, p := range t.phases {
+		summary, err := summarizePhase(p, 0, end)
+		if err != nil {
+			return err
+		}
+		r.Phases = append(r.Phases, summary)
+		render(text, "phase", summary)
 	}
 	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if steps < len(s.plan) && ctx.Err() == nil {
 		r.Check.fault("only %d of %d faults were injected before the drill ended: increase -d", steps, len(s.plan))
 	}
-	r.addFaults(t.acts, run.Holds, s, end)
+	if err := r.addFaults(t.acts, rec.holds, s, end); err != nil {
+		return recordingError(err)
+	}
 	render(text, "outcome", r.Outcome)
-	return run, nil
+	return nil
 }

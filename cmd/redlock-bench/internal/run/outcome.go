@@ -1,9 +1,11 @@
 package run
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
@@ -63,15 +65,19 @@ const acquireTarget = 300 * time.Millisecond
 
 // addFaults adds the injected faults and their effects to r. It records
 // violations for faults that did not take effect and for leases granted without
-// a quorum.
-func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings, end time.Duration) {
+// a quorum. It returns an error if a temporary file failed.
+func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settings, end time.Duration) error {
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
 	if s.strict && s.flushes() {
 		need = s.quarantinePeriod() // even for durable nodes
 		out.Absences = append(out.Absences, nodes.FlushAbsences(acts, need, s.ttl)...)
 	}
-	r.Outcome = measure(holds, out, end)
+	outcome, err := measure(holds, out, end)
+	if err != nil {
+		return err
+	}
+	r.Outcome = outcome
 	r.Outcome.AimFirstGrantS = (max(s.ttl, need) + time.Second).Seconds()
 	for _, a := range acts {
 		ra := reportAct{Kind: string(a.Fault), LagMS: cli.Millis(a.Lag), BeganS: a.Began.Seconds(), DoneS: a.Done.Seconds(), Proof: a.Proof}
@@ -85,21 +91,31 @@ func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings
 		r.Faults = append(r.Faults, ra)
 	}
 	const most = 5
-	unfounded := out.Unfounded(holds)
-	for _, h := range unfounded[:min(most, len(unfounded))] {
-		r.Check.fault("granted without a quorum: %v, called at %v", h, h.Called)
+	unfounded := 0
+	for part := range holds.Parts() {
+		for _, h := range out.Unfounded(part) {
+			unfounded++
+			if unfounded <= most {
+				r.Check.fault("granted without a quorum: %v, called at %v", h, h.Called)
+			}
+		}
 	}
-	if len(unfounded) > most {
-		r.Check.fault("and %d more grants without a quorum", len(unfounded)-most)
+	if unfounded > most {
+		r.Check.fault("and %d more grants without a quorum", unfounded-most)
 	}
+	return holds.Err()
 }
 
 // measure computes acquire latencies, the longest gap between grants, and
-// recovery times. It sorts holds in place.
-func measure(holds []history.Hold, out history.Outages, end time.Duration) *outcomes {
-	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
-	for i, took := range history.Waits(holds) {
-		b, at := &o.Calm, holds[i].Acquired
+// recovery times.
+func measure(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
+	o := &outcomes{Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
+	grants := journal.NewGrants()
+	defer grants.Close()
+	for h, took := range holds.Waits() {
+		o.Grants++
+		grants.Add(h.Acquired)
+		b, at := &o.Calm, h.Acquired
 		if atFault := out.AtFault(at-took, at); atFault >= out.TooMany() {
 			continue
 		} else if atFault > 0 {
@@ -110,19 +126,20 @@ func measure(holds []history.Hold, out history.Outages, end time.Duration) *outc
 			b.LongestMS, b.AtS = ms, at.Seconds()
 		}
 	}
-	from, to := history.LongestGap(holds, 0, end)
+	from, to := grants.LongestGap(0, end)
 	o.LongestGapS, o.LongestGapFromS = (to - from).Seconds(), from.Seconds()
 	for silent, back := range out.Silent {
 		if back >= end {
 			continue // the outage ended only after the load stopped
 		}
 		r := recovery{SilentS: silent.Seconds(), BackS: back.Seconds()}
-		for _, h := range holds {
-			if after := (h.Acquired - back).Seconds(); after > 0 && (r.FirstGrantS == nil || after < *r.FirstGrantS) {
-				r.FirstGrantS = &after
+		for at := range grants.Sorted() {
+			if at > back {
+				r.FirstGrantS = new((at - back).Seconds())
+				break
 			}
 		}
 		o.Recoveries = append(o.Recoveries, r)
 	}
-	return o
+	return o, cmp.Or(holds.Err(), grants.Err())
 }

@@ -152,18 +152,22 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	return r
 }
 
-// summarizePhase reports the results of pool c, which ran from began to end and
-// was granted holds.
-func summarizePhase(c *load.Pool, holds []history.Hold, began, end time.Duration) reportPhase {
+// summarizePhase collects the last cycles of c, which ran from began to end, and reports
+// its results. It returns an error if the recording failed.
+func summarizePhase(c *phase, began, end time.Duration) (reportPhase, error) {
+	c.collect(load.Forever, func(load.Cycle) {})
+	if err := c.err(); err != nil {
+		return reportPhase{}, err
+	}
 	took := end - began
-	t := load.Summarize(c.Between(0, load.Forever))
+	t := c.summary
 	r := reportPhase{
 		Name: c.Name, Seconds: took.Seconds(), OK: t.OK, Rate: float64(t.OK) / max(took, 1).Seconds(), CutShort: t.Interrupted, Failed: t.Failures,
 		Took: make(map[string]*load.Latency), Errors: c.FirstErrors(),
 		FailedTook: map[string]*load.Latency{"acquire": t.FailedAcquire.Latency(), "release": t.FailedRelease.Latency()},
 	}
 	if !c.Renew { // renewed leases are granted rarely by design
-		from, to := history.LongestGap(holds, began, end)
+		from, to := c.grants.LongestGap(began, end)
 		r.LongestGapS, r.LongestGapFromS = (to - from).Seconds(), new(from.Seconds())
 	}
 	if r.Due = int64(took.Seconds() * float64(c.Rate)); c.Rate > 0 && c.Cycles > 0 {
@@ -175,18 +179,17 @@ func summarizePhase(c *load.Pool, holds []history.Hold, began, end time.Duration
 		}
 		r.Took[steps[i]] = took.Latency()
 	}
-	return r
+	return r, c.err()
 }
 
-// judge checks the recorded history and the final state of the nodes, and
-// stores the verdict in r.Check. Violations already in r.Check also fail the
+// judge combines the verdict on the history with the final state of the nodes, and
+// stores the result in r.Check. Violations already in r.Check also fail the
 // check. With -fenced, every lease must have a fencing token. An unreachable
 // minority is listed but does not fail the check, because the lock is designed
 // to tolerate it.
-func (r *report) judge(run history.Run, found []cluster.NodeState, closing error) {
+func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing error) {
 	keys, notAsked := cluster.Leftovers(found)
-	run.Left = keys
-	v := run.Judge()
+	v.Left = keys
 	c := reportCheck{
 		Holds: v.Holds, Keys: v.Keys, Fenced: v.Fenced, Appended: v.Appended,
 		Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered), StoreFaults: len(v.Misplaced), Left: len(v.Left),

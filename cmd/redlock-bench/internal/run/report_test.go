@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -19,6 +20,18 @@ import (
 )
 
 const millisecond = time.Millisecond
+
+// summarizePool drains c and reports it as a phase.
+func summarizePool(t *testing.T, c *load.Pool, began, end time.Duration) reportPhase {
+	t.Helper()
+	rec := newRecording()
+	defer rec.close()
+	p, err := summarizePhase(rec.addPhase(c), began, end)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
 
 // sample builds a report from fixed data with the same code as a real run or
 // drill, and writes its text form to text.
@@ -53,7 +66,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		cfg.FirstID = i
 		c := load.Replay(cfg, w)
 		run.Holds = append(run.Holds, c.History().Holds...)
-		r.Phases = append(r.Phases, summarizePhase(c, c.History().Holds, 0, 10*time.Second))
+		r.Phases = append(r.Phases, summarizePool(t, c, 0, 10*time.Second))
 		render(text, "phase", r.Phases[i])
 	}
 	if s.isDrill() {
@@ -71,12 +84,19 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		run.Holds = append(run.Holds, history.Hold{
 			Key: "shared:2", Holder: 2, Fence: 1000, Called: 2400 * millisecond, Acquired: 2500 * millisecond, Until: 4 * time.Second, Released: 2505 * millisecond,
 		})
-		r.addFaults(acts, run.Holds, s, 10*time.Second)
+		holds := journal.New()
+		defer holds.Close()
+		for _, h := range run.Holds {
+			holds.Add(h)
+		}
+		if err := r.addFaults(acts, holds, s, 10*time.Second); err != nil {
+			t.Fatal(err)
+		}
 		render(text, "outcome", r.Outcome)
 	} else {
 		run.Holds = append(run.Holds, history.Hold{Key: "shared:1", Holder: 2, Called: 8 * time.Second, Acquired: 8102 * millisecond, Until: 9 * time.Second})
 	}
-	r.judge(run, []cluster.NodeState{{URL: "redis://127.0.0.1:7001", Keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")}},
+	r.judge(run.Judge(), []cluster.NodeState{{URL: "redis://127.0.0.1:7001", Keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")}},
 		errors.New("context deadline exceeded\n127.0.0.1:7003: 1 keys may be left"))
 	render(text, "foot", r)
 	return r
@@ -105,7 +125,7 @@ func TestReportsAsTextAndJSON(t *testing.T) {
 	text.Reset()
 	good := report{Nodes: make([]reportNode, 2)}
 	good.Interrupted = true
-	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}, make([]cluster.NodeState, 2), nil)
+	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}.Judge(), make([]cluster.NodeState, 2), nil)
 	render(&text, "foot", good)
 	clitest.Golden(t, "clean.txt", text.Bytes())
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
 // parseRun parses and validates the arguments of the run command.
@@ -66,22 +65,22 @@ func Command(args []string, c cli.Console) (int, error) {
 
 // newRun returns a session for the run command that prints its report to text.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: peer.Dialer(s.nodes.Certificates), load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
-		return s.runPhases(ctx, on, r, text)
+	return session{settings: s, text: text, start: cluster.Start, open: peer.Dialer(s.nodes.Certificates), load: func(ctx context.Context, on testbed, rec *recording, r *report) error {
+		return s.runPhases(ctx, on, rec, r, text)
 	}}
 }
 
 // runPhases runs the phases in order, with the -busy workload in the
-// background. It adds the results to r and returns the recorded history.
-func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.Writer) (all history.Run, err error) {
+// background. It adds the results to r and the history to rec.
+func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *report, text io.Writer) error {
 	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // a persistent failure shows up in the first phase
 	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines}
 	if s.busy > 0 {
 		last := len(on.lockers) - 1
-		l := load.Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond}
+		l := load.Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond, CountOnly: true}
 		busy, end, err := l.StartBlocked(ctx, on.lockers[last], t.epoch)
 		if err != nil {
-			return all, err
+			return err
 		}
 		on.lockers = on.lockers[:last]
 		defer func() {
@@ -96,18 +95,21 @@ func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.
 		}
 		l.Lockers = on.lockers
 		began := time.Since(t.epoch) // excludes the time spent summarizing the previous phase
-		t.pools = []*load.Pool{l.Start(ctx, t.epoch)}
+		p := rec.addPhase(l.Start(ctx, t.epoch))
+		t.phases = []*phase{p}
 		end := t.follow(ctx, s.length, nil, func() {})
-		holds := t.pools[0].History().Holds
-		all.Holds = append(all.Holds, holds...)
-		r.Phases = append(r.Phases, summarizePhase(t.pools[0], holds, began, end))
-		render(text, "phase", r.Phases[len(r.Phases)-1])
+		summary, err := summarizePhase(p, began, end)
+		if err != nil {
+			return err
+		}
+		r.Phases = append(r.Phases, summary)
+		render(text, "phase", summary)
 	}
 	r.Timeline, r.Quarantines = t.intervals, t.quarantines
-	if len(all.Holds) == 0 && ctx.Err() == nil {
+	if rec.holds.Empty() && ctx.Err() == nil {
 		r.Check.fault("no lock was acquired, so there was nothing to check")
 	}
-	return all, nil
+	return nil
 }
 
 // phases returns the two workloads of a run: one with distinct keys for each
@@ -134,8 +136,11 @@ type reportBusy struct {
 
 // summarizeBusy reports the results of the workers started by -busy.
 func summarizeBusy(c *load.Pool) *reportBusy {
-	t := load.Summarize(c.Between(0, load.Forever))
-	r := &reportBusy{Goroutines: c.Workers, Tries: t.OK + t.Failed, Failed: t.Failures, Errors: c.FirstErrors()}
+	r := &reportBusy{Goroutines: c.Workers, Tries: c.Count(load.OK), Failed: make(map[string]int64), Errors: c.FirstErrors()}
+	for i, name := range load.FailureNames {
+		r.Failed[name] = c.Count(load.Held + load.Result(i))
+		r.Tries += r.Failed[name]
+	}
 	delete(r.Errors, load.FailureNames[0])
 	return r
 }

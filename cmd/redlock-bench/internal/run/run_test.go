@@ -30,7 +30,7 @@ func TestFixedRateLatencyIncludesStall(t *testing.T) {
 		c := l.Start(t.Context(), began)
 		c.Sleep(4 * time.Second)
 		c.Stop(time.Second)
-		r := summarizePhase(c, c.History().Holds, 0, 4*time.Second)
+		r := summarizePool(t, c, 0, 4*time.Second)
 		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one more cycle may start at exactly 4s
 			t.Errorf("completed %d of %d scheduled cycles, want 400", r.OK, r.Due)
 		}
@@ -50,7 +50,7 @@ func TestPhaseReportsLongestGapAndFailedCalls(t *testing.T) {
 	}}
 	c := load.Replay(load.Config{}, log)
 	// Time before the phase is not a gap, but time after its last grant is.
-	p := summarizePhase(c, c.History().Holds, 10*s, 20*s)
+	p := summarizePool(t, c, 10*s, 20*s)
 	if p.LongestGapS != 6 || *p.LongestGapFromS != 14 {
 		t.Errorf("longest gap is %v s from %v s, want 6 s from 14 s", p.LongestGapS, *p.LongestGapFromS)
 	}
@@ -60,7 +60,7 @@ func TestPhaseReportsLongestGapAndFailedCalls(t *testing.T) {
 		}
 	}
 	c = load.Replay(load.Config{Renew: true}, log)
-	if p := summarizePhase(c, c.History().Holds, 10*s, 20*s); p.LongestGapFromS != nil {
+	if p := summarizePool(t, c, 10*s, 20*s); p.LongestGapFromS != nil {
 		t.Errorf("renewed leases have a gap of %v s, want none", p.LongestGapS)
 	}
 }

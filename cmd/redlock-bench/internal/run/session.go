@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"iter"
 	"os"
 	"time"
 
@@ -25,16 +27,18 @@ type session struct {
 	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // starts the nodes
 	open  func(urls []string, cfg redlock.Config) (peer.Locker, error)                      // creates a locker under test
 
-	// load runs the workloads, adds their results to r and returns the recorded
-	// history.
-	load func(ctx context.Context, on testbed, r *report) (history.Run, error)
+	// load runs the workloads, and adds their results to r and the history to rec.
+	load func(ctx context.Context, on testbed, rec *recording, r *report) error
 }
 
 // run starts the nodes, applies the load and checks the history. If ctx is
 // canceled, it stops the load and checks the history so far. Violations are
-// recorded in the report; an error means that setup, cleanup or writing the
-// history file failed.
+// recorded in the report; an error means that setup, cleanup, a temporary file or
+// writing the history file failed.
 func (s session) run(ctx context.Context) (r report, err error) {
+	if err := s.checkTempDir(); err != nil {
+		return r, err
+	}
 	// Create the file first, so that a bad path fails before a long run.
 	written, err := createHistory(s.history)
 	if err != nil {
@@ -58,7 +62,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	run, err := s.applyLoad(ctx, &on, prefix, &r)
+	rec := newRecording()
+	defer rec.close()
+	err = s.applyLoad(ctx, &on, prefix, rec, &r)
 	r.Interrupted = ctx.Err() != nil
 
 	// Clean up even after an error or an interrupt.
@@ -75,15 +81,22 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
 	found = c.Inspect(after, prefix)
-	r.judge(run, found, closing)
-	for _, err := range markersLeft {
-		r.Check.MarkersLeft = append(r.Check.MarkersLeft, err.Error())
-	}
 	after, cancel := context.WithTimeout(after, cli.CloseTimeout)
 	defer cancel()
 	c.DeleteAuxiliary(after, found)
+	verdict, err := rec.judge()
+	if err != nil {
+		return r, errors.Join(err, closing, errors.Join(markersLeft...))
+	}
+	r.judge(verdict, found, closing)
+	for _, err := range markersLeft {
+		r.Check.MarkersLeft = append(r.Check.MarkersLeft, err.Error())
+	}
 	render(s.text, "foot", r)
-	return r, writeHistory(written, run.Holds)
+	if err := writeHistory(written, rec.holds.All()); err != nil {
+		return r, fmt.Errorf("the -history file is incomplete: %w", err)
+	}
+	return r, recordingError(rec.holds.Err())
 }
 
 // reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
@@ -104,11 +117,11 @@ func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string) {
 
 // applyLoad adds the lockers to on, waits for a quorum if necessary and runs the
 // workloads. The caller must close the lockers, even if there is an error.
-func (s session) applyLoad(ctx context.Context, on *testbed, prefix string, r *report) (run history.Run, err error) {
+func (s session) applyLoad(ctx context.Context, on *testbed, prefix string, rec *recording, r *report) error {
 	if err := s.connect(ctx, on, prefix); err != nil {
-		return run, err
+		return err
 	}
-	return s.load(ctx, *on, r)
+	return s.load(ctx, *on, rec, r)
 }
 
 // createHistory creates the -history file. It returns nil, nil if name is
@@ -121,16 +134,22 @@ func createHistory(name string) (*os.File, error) {
 }
 
 // writeHistory writes the events of all leases to file and closes it. Failed
-// acquires are not included. It does nothing if file is nil.
-func writeHistory(file *os.File, holds []history.Hold) (err error) {
+// acquires are not included. It stops at the first error, and does nothing if
+// file is nil.
+func writeHistory(file *os.File, holds iter.Seq[history.Hold]) error {
 	if file == nil {
 		return nil
 	}
+	defer file.Close()
 	w := bufio.NewWriter(file)
-	for i, h := range holds {
-		for _, e := range h.Events(i + 1) {
-			err = errors.Join(err, history.Write(w, e))
+	lease := 0
+	for h := range holds {
+		lease++
+		for _, e := range h.Events(lease) {
+			if err := history.Write(w, e); err != nil {
+				return err
+			}
 		}
 	}
-	return errors.Join(err, w.Flush(), file.Close())
+	return errors.Join(w.Flush(), file.Close())
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -288,7 +289,7 @@ func (i *interrupting) TryAcquire(ctx context.Context, key string) (peer.Lease, 
 
 func judged(run history.Run, fenced bool, found []cluster.NodeState, closing error) reportCheck {
 	r := report{Settings: reportSettings{Fenced: fenced}}
-	r.judge(run, found, closing)
+	r.judge(run.Judge(), found, closing)
 	return r.Check
 }
 
@@ -410,7 +411,7 @@ func TestHistoryFileRoundTrips(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := writeHistory(file, holds); err != nil {
+	if err := writeHistory(file, slices.Values(holds)); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(name)
@@ -430,6 +431,19 @@ func TestHistoryFileRoundTrips(t *testing.T) {
 	}
 }
 
+func TestFailingHistoryFileGivesOneError(t *testing.T) {
+	file, err := createHistory(filepath.Join(t.TempDir(), "history"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	file.Close()
+	holds := slices.Repeat([]history.Hold{{Key: "a", Called: 1, Acquired: 2, Until: 3}}, 100)
+	err = writeHistory(file, slices.Values(holds))
+	if !errors.Is(err, fs.ErrClosed) || strings.Contains(err.Error(), "\n") {
+		t.Errorf("got %v, want one error for a closed file", err)
+	}
+}
+
 func TestHistoryFileErrorsAreReported(t *testing.T) {
 	if _, err := createHistory(filepath.Join(t.TempDir(), "no", "such")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("error %v", err)
@@ -439,7 +453,7 @@ func TestHistoryFileErrorsAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	impossible := []history.Hold{{Key: "a", Called: 1, Acquired: 2}} // has no end time
-	if err := writeHistory(file, impossible); err == nil {
+	if err := writeHistory(file, slices.Values(impossible)); err == nil {
 		t.Error("writeHistory accepted an invalid hold")
 	}
 }

@@ -108,7 +108,7 @@ func TestFlushWithoutStrictFailsTheDrill(t *testing.T) {
 
 func TestHarmlessFlushIsCleanButExplained(t *testing.T) {
 	r := report{Faults: []reportAct{{Kind: "flush"}}}
-	r.judge(history.Run{}, make([]cluster.NodeState, 3), nil)
+	r.judge(history.Verdict{}, make([]cluster.NodeState, 3), nil)
 	if !r.Check.Clean || !strings.Contains(r.Check.Advice, "no violation this time") || !strings.Contains(r.Check.Advice, "-strict") {
 		t.Errorf("%+v", r.Check)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 type timeline struct {
 	out       io.Writer
 	epoch     time.Time
-	pools     []*load.Pool
+	phases    []*phase
 	intervals []interval
 	acts      []nodes.Played
 	fault     []nodes.Fault // current fault of each node, or ""
@@ -40,8 +41,9 @@ type interval struct {
 	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that were faulted at the end of the interval
 }
 
-// follow prints progress until length has elapsed, t.pools[0] finishes, or ctx
-// is canceled. If t.pools[0] runs a fixed number of cycles, length is ignored.
+// follow collects cycles and prints progress until length has elapsed, t.phases[0]
+// finishes, the recording fails, or ctx is canceled. If t.phases[0] runs a fixed number
+// of cycles, length is ignored.
 //
 // follow then stops the pools and calls onStop. If acts is not nil, follow
 // keeps receiving fault events from that channel until it is closed. The result
@@ -50,15 +52,17 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	tick, interrupted, done, last := ticker.C, ctx.Done(), t.pools[0].Done(), time.After(length)
-	if t.pools[0].Cycles > 0 {
+	tick, interrupted, done, last := ticker.C, ctx.Done(), t.phases[0].Done(), time.After(length)
+	if t.phases[0].Cycles > 0 {
 		last = nil
 	}
 	for {
 		select {
 		case <-tick:
 			t.recordInterval()
-			continue
+			if !t.recordingFailed() {
+				continue
+			}
 		case <-t.feed.ready:
 			t.recordQuarantines()
 			continue
@@ -73,7 +77,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		case <-last:
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
-		load.Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(load.StopTimeout); return nil })
+		load.Parallel(len(t.phases), func(i int) error { t.phases[i].Stop(load.StopTimeout); return nil })
 		t.recordQuarantines()
 		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.intervals) == 0 {
 			t.recordInterval()
@@ -85,16 +89,21 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	}
 }
 
+func (t *timeline) recordingFailed() bool {
+	return slices.ContainsFunc(t.phases, func(p *phase) bool { return p.err() != nil })
+}
+
+// recordInterval collects the cycles since the last interval, and prints their summary.
 func (t *timeline) recordInterval() {
 	now := time.Since(t.epoch)
 	b := interval{UntilS: now.Seconds(), Failed: make(map[string]int64)}
 	own, shared := load.NewDurations(), load.NewDurations()
-	for _, c := range t.pools {
+	for _, c := range t.phases {
 		to := own
 		if !c.Try && c.Rate == 0 {
 			to = shared
 		}
-		for _, x := range c.Between(t.last, now) {
+		c.collect(now, func(x load.Cycle) {
 			if x.Acquired != 0 && !c.Renew { // exclude the few long-lived leases
 				b.Grants++
 				to.Add(x.Acquired - x.Due)
@@ -102,7 +111,7 @@ func (t *timeline) recordInterval() {
 			if x.Result >= load.Held {
 				b.Failed[load.FailureNames[x.Result-load.Held]]++
 			}
-		}
+		})
 	}
 	b.Rate = float64(b.Grants) / (now - t.last).Seconds()
 	if l := own.Latency(); l != nil {

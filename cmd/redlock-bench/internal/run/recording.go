@@ -1,0 +1,89 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/spool"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
+)
+
+// A recording holds the history of a session, mostly in temporary files.
+type recording struct {
+	holds  *journal.Journal
+	store  *journal.Store // used only by a drill with -fenced
+	phases []*phase
+}
+
+// newRecording returns an empty recording. The caller must close it.
+func newRecording() *recording {
+	return &recording{holds: journal.New(), store: journal.NewStore()}
+}
+
+// checkTempDir returns an error if the session is long and the temporary directory is
+// unusable. A short session may not need the directory, and fails soon enough if it does.
+func (s settings) checkTempDir() error {
+	if s.length < 30*time.Second && s.cycles < 100_000 {
+		return nil
+	}
+	return recordingError(spool.CheckDir())
+}
+
+// recordingError explains an error from a temporary file. It returns nil if err is nil.
+func recordingError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("record the history: %w", err)
+}
+
+// addPhase returns a phase that collects the cycles of pool into rec.
+func (rec *recording) addPhase(pool *load.Pool) *phase {
+	p := &phase{Pool: pool, summary: load.NewSummary(), grants: journal.NewGrants(), holds: rec.holds}
+	rec.phases = append(rec.phases, p)
+	return p
+}
+
+// judge checks the recorded holds and writes.
+func (rec *recording) judge() (history.Verdict, error) {
+	v, err := rec.holds.Judge()
+	v.Appended, v.Misplaced = rec.store.Judge()
+	return v, recordingError(err)
+}
+
+// close deletes the temporary files.
+func (rec *recording) close() {
+	rec.holds.Close()
+	for _, p := range rec.phases {
+		p.grants.Close()
+	}
+}
+
+// A phase is a workload and the results collected from it so far.
+type phase struct {
+	*load.Pool
+	summary load.Summary
+	grants  journal.Grants
+	holds   *journal.Journal // shared by all phases
+}
+
+// collect moves the cycles that ended before the given time from the pool to the results,
+// and calls observe for each.
+func (p *phase) collect(before time.Duration, observe func(load.Cycle)) {
+	p.Drain(before, func(worker int, c load.Cycle) {
+		observe(c)
+		p.summary.Add(c)
+		if c.Acquired != 0 {
+			p.grants.Add(c.Acquired)
+			p.holds.Add(p.HoldOf(worker, c))
+		}
+	})
+}
+
+// err returns an error if the results are incomplete because a temporary file failed.
+func (p *phase) err() error {
+	return recordingError(cmp.Or(p.holds.Err(), p.grants.Err()))
+}
