@@ -99,20 +99,21 @@ func TestPartsGiveSameVerdictAsWhole(t *testing.T) {
 	}
 }
 
-// A hold without duration overlaps a longer one that starts at the same time, even if an
-// expired one comes between them.
+// A hold without duration overlaps a longer one that starts at the same time. Impossible
+// holds that start at the same time are listed by their ends.
 func TestPartsKeepSimultaneousHoldsTogether(t *testing.T) {
 	holds := []history.Hold{
 		{Key: "k", Holder: 1, Acquired: 5, Released: 5},
-		{Key: "k", Holder: 2, Acquired: 5, Until: 4},
-		{Key: "k", Holder: 3, Acquired: 5, Released: 9},
+		{Key: "k", Holder: 2, Acquired: 5, Released: 9},
+		{Key: "k", Holder: 3, Acquired: 20, Released: 18},
+		{Key: "k", Holder: 4, Acquired: 20, Released: 19},
 	}
 	j := newJournal(10, 1)
 	defer j.Close()
 	for _, h := range holds {
 		j.Add(h)
 	}
-	if wantSameVerdict(t, j, holds).Clean() {
+	if v := wantSameVerdict(t, j, holds); len(v.Overlaps) == 0 {
 		t.Error("the history has no overlap")
 	}
 }
