@@ -170,7 +170,8 @@ func summarizePhase(c *phase, began, end time.Duration) (reportPhase, error) {
 		from, to := c.grants.LongestGap(began, end)
 		r.LongestGapS, r.LongestGapFromS = (to - from).Seconds(), new(from.Seconds())
 	}
-	if r.Due = int64(took.Seconds() * float64(c.Rate)); c.Rate > 0 && c.Cycles > 0 {
+	r.Due = int64(took.Seconds() * float64(c.Rate))
+	if c.Rate > 0 && c.Cycles > 0 {
 		r.Due = int64(c.Cycles)
 	}
 	for i, took := range []load.Durations{t.Acquire, t.Hold, t.Release, t.Cycle} {

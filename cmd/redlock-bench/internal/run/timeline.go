@@ -79,7 +79,8 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		tick, interrupted, done, last = nil, nil, nil, nil
 		load.Parallel(len(t.phases), func(i int) error { t.phases[i].Stop(load.StopTimeout); return nil })
 		t.recordQuarantines()
-		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.intervals) == 0 {
+		end = time.Since(t.epoch)
+		if end-t.last > time.Second/10 || len(t.intervals) == 0 {
 			t.recordInterval()
 		}
 		onStop()
