@@ -104,8 +104,11 @@ func (s settings) quarantine() time.Duration {
 // the quorum. As in the library, the period is long enough for any such lock to expire.
 // It is a whole number of seconds, the unit in which nodes report uptime. With fencing
 // tokens, it is at least 5s.
-func (s settings) quarantinePeriod() time.Duration {
-	need := s.ttl + peer.Drift(0).Over(s.ttl)
+func (s settings) quarantinePeriod() time.Duration { return s.quarantineFor(s.ttl) }
+
+// quarantineFor is like quarantinePeriod, for any value of Config.MaxTTL.
+func (s settings) quarantineFor(maxTTL time.Duration) time.Duration {
+	need := maxTTL + peer.Drift(0).Over(maxTTL)
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
 	if s.fenced {
 		need = max(need, 5*time.Second)

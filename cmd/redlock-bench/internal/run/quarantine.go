@@ -87,6 +87,11 @@ func (t *timeline) recordQuarantines() {
 	}
 }
 
+// isQuarantined reports whether the quarantine of any node lasts beyond now.
+func (t *timeline) isQuarantined(now time.Duration) bool {
+	return slices.ContainsFunc(t.quarantines, func(q reportQuarantine) bool { return q.UntilS > now.Seconds() })
+}
+
 // lastQuarantine returns the latest quarantine of node, or nil.
 func (t *timeline) lastQuarantine(node string) *reportQuarantine {
 	for i, q := range slices.Backward(t.quarantines) {

@@ -27,6 +27,7 @@ type report struct {
 	Phases      []reportPhase      `json:"phases"`
 	Busy        *reportBusy        `json:"busy,omitempty"`    // only with -busy
 	Outcome     *outcomes          `json:"outcome,omitempty"` // drill only
+	Stopped     string             `json:"stopped,omitempty"` // why a run with -n ended early
 	Check       reportCheck        `json:"check"`
 }
 

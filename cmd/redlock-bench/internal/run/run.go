@@ -74,13 +74,13 @@ func newRun(s settings, text io.Writer) session {
 // background. It adds the results to r and the history to rec.
 func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *report, text io.Writer) error {
 	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // a persistent failure shows up in the first phase
-	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines}
+	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines, watch: s.newOutageWatch()}
 	if s.busy > 0 {
 		last := len(on.lockers) - 1
 		l := load.Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond, CountOnly: true}
 		busy, end, err := l.StartBlocked(ctx, on.lockers[last], t.epoch)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w: %w", errNoLoad, err)
 		}
 		on.lockers = on.lockers[:last]
 		defer func() {
@@ -97,6 +97,7 @@ func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *
 		began := time.Since(t.epoch) // excludes the time spent summarizing the previous phase
 		p := rec.addPhase(l.Start(ctx, t.epoch))
 		t.phases = []*phase{p}
+		t.last = began
 		end := t.follow(ctx, s.length, nil, func() {})
 		summary, err := summarizePhase(p, began, end)
 		if err != nil {
@@ -104,6 +105,10 @@ func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *
 		}
 		r.Phases = append(r.Phases, summary)
 		render(text, "phase", summary)
+		if t.gaveUp() {
+			r.Stopped = fmt.Sprintf("no lock was granted for %v", t.watch.outage.Round(time.Second))
+			break
+		}
 	}
 	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if rec.holds.Empty() && ctx.Err() == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
@@ -66,6 +67,10 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	defer rec.close()
 	err = s.applyLoad(ctx, &on, prefix, rec, &r)
 	r.Interrupted = ctx.Err() != nil
+	if errors.Is(err, errNoLoad) && !r.Interrupted {
+		r.Check.fault("%s", output.OneLine(err.Error()))
+		err = nil
+	}
 
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)

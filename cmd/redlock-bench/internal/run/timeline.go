@@ -23,7 +23,8 @@ type timeline struct {
 	intervals []interval
 	acts      []nodes.Played
 	fault     []nodes.Fault // current fault of each node, or ""
-	last      time.Duration
+	last      time.Duration // start of the current interval
+	watch     *outageWatch  // ends a phase of -n cycles; nil without -n
 
 	feed        *quarantineFeed
 	quarantines []reportQuarantine
@@ -42,8 +43,8 @@ type interval struct {
 }
 
 // follow collects cycles and prints progress until length has elapsed, t.phases[0]
-// finishes, the recording fails, or ctx is canceled. If t.phases[0] runs a fixed number
-// of cycles, length is ignored.
+// finishes, the recording fails, t.watch gives up, or ctx is canceled. If t.phases[0] runs
+// a fixed number of cycles, length is ignored.
 //
 // follow then stops the pools and calls onStop. If acts is not nil, follow
 // keeps receiving fault events from that channel until it is closed. The result
@@ -60,7 +61,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		select {
 		case <-tick:
 			t.recordInterval()
-			if !t.recordingFailed() {
+			if !t.recordingFailed() && !t.gaveUp() {
 				continue
 			}
 		case <-t.feed.ready:
@@ -94,6 +95,8 @@ func (t *timeline) recordingFailed() bool {
 	return slices.ContainsFunc(t.phases, func(p *phase) bool { return p.err() != nil })
 }
 
+func (t *timeline) gaveUp() bool { return t.watch != nil && t.watch.expired() }
+
 // recordInterval collects the cycles since the last interval, and prints their summary.
 func (t *timeline) recordInterval() {
 	now := time.Since(t.epoch)
@@ -125,6 +128,9 @@ func (t *timeline) recordInterval() {
 		if f != "" {
 			b.AtFault = append(b.AtFault, fmt.Sprint("n", n+1))
 		}
+	}
+	if t.watch != nil {
+		t.watch.observe(now-t.last, b.Grants, t.isQuarantined(now))
 	}
 	t.last = now
 	t.intervals = append(t.intervals, b)
