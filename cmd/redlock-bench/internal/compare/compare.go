@@ -125,7 +125,8 @@ func (s *compareSettings) checkNodeKind(named bool) error {
 		return err
 	}
 	if s.nodes.Kind == cli.KindRemote && slices.ContainsFunc(s.peers, func(l peer.Lock) bool { return l.Name == peer.StrictName }) {
-		return fmt.Errorf("flag -with: %s requires servers started by this program: use -nodes spawn:5", peer.StrictName)
+		return fmt.Errorf("flag -with: %s requires servers started by this program: use -nodes spawn:5; "+
+			"to measure the cost of Strict on your servers, use the run command with and without -strict", peer.StrictName)
 	}
 	if s.nodes.Kind == cli.KindSpawn {
 		return nil

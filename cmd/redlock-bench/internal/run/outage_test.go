@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -47,6 +48,7 @@ func TestCountedRunOutlastsOnlyShortOutages(t *testing.T) {
 					t.Fatal(err)
 				}
 				on := testbed{
+					Cluster:     new(cluster.Cluster),
 					lockers:     []peer.Locker{outageLocker{new(peertest.FakeLocker), time.Now().Add(test.outage)}},
 					quarantines: &quarantineFeed{ready: make(chan struct{}, 1)},
 				}

@@ -81,6 +81,8 @@ type reportPhase struct {
 	FailedTook      map[string]*load.Latency `json:"failed_latency"`               // failed calls, keyed by step; nil for a step without failures
 	LongestGapS     float64                  `json:"longest_gap_s,omitempty"`      // longest time without a grant; omitted for renewed leases
 	LongestGapFromS *float64                 `json:"longest_gap_from_s,omitempty"` // since the load began
+
+	ServerCPU []serverLoad `json:"server_cpu,omitempty"` // run only
 }
 
 // steps names the timed parts of a cycle in text and JSON reports.

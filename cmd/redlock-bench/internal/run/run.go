@@ -94,15 +94,18 @@ func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *
 			break
 		}
 		l.Lockers = on.lockers
+		cpu := on.readCPU(ctx)
 		began := time.Since(t.epoch) // excludes the time spent summarizing the previous phase
 		p := rec.addPhase(l.Start(ctx, t.epoch))
 		t.phases = []*phase{p}
 		t.last = began
 		end := t.follow(ctx, s.length, nil, func() {})
+		servers := on.loadSince(ctx, cpu, end-began)
 		summary, err := summarizePhase(p, began, end)
 		if err != nil {
 			return err
 		}
+		summary.ServerCPU = servers
 		r.Phases = append(r.Phases, summary)
 		render(text, "phase", summary)
 		if t.gaveUp() {

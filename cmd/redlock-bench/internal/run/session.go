@@ -51,9 +51,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	on := testbed{Cluster: c}
 	prefix := load.NewKeyPrefix(s.nodes)
-	found, err := s.prepare(ctx, &on, prefix)
+	on := testbed{Cluster: c, prefix: prefix}
+	found, err := s.prepare(ctx, &on)
 	if err != nil {
 		return r, err
 	}
@@ -65,7 +65,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 
 	rec := newRecording()
 	defer rec.close()
-	err = s.applyLoad(ctx, &on, prefix, rec, &r)
+	err = s.applyLoad(ctx, &on, rec, &r)
 	r.Interrupted = ctx.Err() != nil
 	if errors.Is(err, errNoLoad) && !r.Interrupted {
 		r.Check.fault("%s", output.OneLine(err.Error()))
@@ -122,8 +122,8 @@ func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string) {
 
 // applyLoad adds the lockers to on, waits for a quorum if necessary and runs the
 // workloads. The caller must close the lockers, even if there is an error.
-func (s session) applyLoad(ctx context.Context, on *testbed, prefix string, rec *recording, r *report) error {
-	if err := s.connect(ctx, on, prefix); err != nil {
+func (s session) applyLoad(ctx context.Context, on *testbed, rec *recording, r *report) error {
+	if err := s.connect(ctx, on); err != nil {
 		return err
 	}
 	return s.load(ctx, *on, rec, r)

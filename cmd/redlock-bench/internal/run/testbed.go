@@ -19,6 +19,7 @@ import (
 // A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
+	prefix      string // of all keys
 	checked     preflight.Result
 	lockers     []peer.Locker // with -busy, the last one holds the busy key
 	quarantines *quarantineFeed
@@ -26,7 +27,7 @@ type testbed struct {
 
 // prepare adapts the nodes to the session, and returns their state. It returns an error if
 // the session cannot run on them.
-func (s session) prepare(ctx context.Context, on *testbed, prefix string) ([]cluster.NodeState, error) {
+func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState, error) {
 	c := on.Cluster
 	c.Durable = s.durable || c.Durable && !s.isDrill() && !s.bestEffort
 	c.AllowUnidentified = s.allowUnidentified || s.bestEffort
@@ -36,7 +37,7 @@ func (s session) prepare(ctx context.Context, on *testbed, prefix string) ([]clu
 		}
 	}
 	var err error
-	if on.checked, err = s.checkNodes(ctx, c, prefix); err != nil {
+	if on.checked, err = s.checkNodes(ctx, c, on.prefix); err != nil {
 		return nil, err
 	}
 	if s.flushes() {
@@ -55,8 +56,8 @@ func (s settings) checkNodes(ctx context.Context, c *cluster.Cluster, prefix str
 
 // connect adds the lockers to on, and waits for a quorum if necessary. The caller must close
 // the lockers, even if there is an error.
-func (s session) connect(ctx context.Context, on *testbed, prefix string) (err error) {
-	cfg := s.config(on.Cluster, prefix)
+func (s session) connect(ctx context.Context, on *testbed) (err error) {
+	cfg := s.config(on.Cluster, on.prefix)
 	if s.strict && s.nodes.Kind != cli.KindRemote {
 		if err := s.initNodes(ctx, on, cfg); err != nil {
 			return err

@@ -1,0 +1,57 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+// A CPUTime is the CPU time that a server process has used. The zero CPUTime is unknown.
+type CPUTime struct {
+	runID   string
+	seconds float64
+}
+
+// Since returns the CPU time between an earlier reading and t. It returns false if either
+// is unknown, or if they come from different processes.
+func (t CPUTime) Since(earlier CPUTime) (time.Duration, bool) {
+	known := earlier.seconds > 0 && t.seconds >= earlier.seconds && t.runID == earlier.runID
+	return time.Duration((t.seconds - earlier.seconds) * float64(time.Second)), known
+}
+
+// ReadCPU returns the CPU time of each node's master, according to INFO. It skips the nodes
+// whose inspection failed in found, because they may hang.
+func (c *Cluster) ReadCPU(ctx context.Context, found []NodeState, prefix string) []CPUTime {
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	defer cancel()
+	all := cli.ListNodes(c.URLs)
+	times := make([]CPUTime, len(all))
+	cli.FanOut(len(all), func(i int) (err error) {
+		if found[i].Err == nil {
+			times[i], err = c.readCPU(ctx, all[i], prefix)
+		}
+		return err
+	})
+	return times
+}
+
+func (c *Cluster) readCPU(ctx context.Context, n cli.Node, prefix string) (CPUTime, error) {
+	d, err := c.NewMasterClient(ctx, n, prefix)
+	if err != nil {
+		return CPUTime{}, err
+	}
+	defer d.Close()
+	fields, err := d.Fields(ctx, "default")
+	if err != nil {
+		return CPUTime{}, err
+	}
+	system, systemErr := strconv.ParseFloat(fields["used_cpu_sys"], 64)
+	user, userErr := strconv.ParseFloat(fields["used_cpu_user"], 64)
+	if err := errors.Join(systemErr, userErr); err != nil {
+		return CPUTime{}, err
+	}
+	return CPUTime{fields["run_id"], system + user}, nil
+}
