@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -127,7 +126,9 @@ func (w *worker) takeCycles(before time.Duration) []Cycle {
 	for n > 0 && all[n-1].Ended >= before {
 		n--
 	}
-	w.cycles = slices.Clone(all[n:])
+	// Leave room for a similar number, so that the worker need not grow the slice again.
+	w.cycles = make([]Cycle, 0, len(all)+len(all)/8)
+	w.cycles = append(w.cycles, all[n:]...)
 	return all[:n]
 }
 
