@@ -17,6 +17,7 @@ import (
 type chapter struct {
 	Mode, Title string
 	Tables      [][][2]string // for each table, its columns as {heading, name passed to row.cell}
+	Subtitles   []string      // one per table, or none
 	Notes       []string
 	Bars        string // metric to show as a bar chart; "" for none
 }
@@ -42,8 +43,11 @@ func (r comparison) of(mode string) []scored {
 // tables returns the chapter's tables, with one row per scenario and library.
 // Notes and problems follow the last table.
 func (ch chapter) tables(r comparison) (all []output.Table) {
-	for _, columns := range ch.Tables {
+	for n, columns := range ch.Tables {
 		t := output.Table{Title: ch.Title, TextColumns: 1}
+		if ch.Subtitles != nil {
+			t.Title += ": " + ch.Subtitles[n]
+		}
 		for i, c := range columns {
 			t.Head = append(t.Head, c[0])
 			if c[1] == "lock" {
