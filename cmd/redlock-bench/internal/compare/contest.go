@@ -64,8 +64,16 @@ func (c contest) run(ctx context.Context) (all measurements, stopped error) {
 	began := time.Now()
 	servers := probe(ctx, c.nodes)
 	previous := servers
+	waits := 0
 	for _, s := range steps {
+		wasDown := max(len(previous.down()), len(servers.down()))
 		servers = servers.awaitRecovery(ctx, c.nodes, previous)
+		returned := len(servers.down()) < wasDown
+		hung := len(all) > 0 && all[len(all)-1].Figures.hung()
+		mayHaveRestarted := returned || hung
+		if mayHaveRestarted && waits < maxRestartWaits && c.awaitRestarted(ctx) {
+			waits++
+		}
 		previous = servers
 		if ctx.Err() != nil {
 			return all, nil

@@ -148,7 +148,7 @@ func checkDocument(name string) error {
 }
 
 // document writes the report between the markers of the named Markdown file. It
-// does nothing if name is empty. If the comparison was interrupted, it returns
+// does nothing if name is empty. If the comparison is incomplete, it returns
 // an error and leaves the file unchanged.
 func (r comparison) document(name string) error {
 	if name == "" {
@@ -156,6 +156,9 @@ func (r comparison) document(name string) error {
 	}
 	if r.Interrupted {
 		return fmt.Errorf("%s was not updated: the comparison was interrupted", name)
+	}
+	if r.Stopped != "" {
+		return fmt.Errorf("%s was not updated: the comparison stopped early", name)
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {

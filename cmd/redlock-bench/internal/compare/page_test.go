@@ -44,6 +44,9 @@ func TestDocumentIsUnchangedAfterInterrupt(t *testing.T) {
 	if err := c.document(name); err == nil || !strings.Contains(err.Error(), "interrupted") {
 		t.Error(err)
 	}
+	if err := (comparison{Stopped: "no quorum"}).document(name); err == nil {
+		t.Error("a comparison that stopped early was written")
+	}
 	if got, err := os.ReadFile(name); err != nil || string(got) != text {
 		t.Errorf("%v, %q", err, got)
 	}

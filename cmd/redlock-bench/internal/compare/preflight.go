@@ -4,31 +4,59 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/preflight"
+	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // awaitNodes checks the nodes, and returns their state once none is quarantined. It waits
 // even for a minority, so that all libraries use the same servers.
 func (c contest) awaitNodes(ctx context.Context) ([]cluster.NodeState, error) {
-	on, err := cluster.Start(ctx, c.nodes, false)
+	checked, err := c.checkNodes(ctx)
 	if err != nil {
 		return nil, err
 	}
+	checked.PrintWarnings(c.say)
+	return checked.Nodes, c.countDown(ctx, checked.Quarantine)
+}
+
+// maxRestartWaits limits the quarantines that a comparison waits for after its start, so
+// that it ends even if servers keep restarting.
+const maxRestartWaits = 5
+
+// awaitRestarted waits until no node is quarantined, and reports whether it had to. Only
+// quorumlock observes a quarantine, so measuring during one would distort the ratios.
+func (c contest) awaitRestarted(ctx context.Context) bool {
+	if c.nodes.Kind != cli.KindRemote {
+		return false
+	}
+	checked, err := c.checkNodes(ctx)
+	if err != nil || checked.Quarantine == 0 { // the next measurement reports a failure
+		return false
+	}
+	return c.countDown(ctx, checked.Quarantine) == nil
+}
+
+func (c contest) checkNodes(ctx context.Context) (preflight.Result, error) {
+	on, err := cluster.Start(ctx, c.nodes, false)
+	if err != nil {
+		return preflight.Result{}, err
+	}
 	on.AllowUnidentified = c.allowUnidentified
 	checked, err := c.requirements(on).Check(ctx, on)
-	if err := errors.Join(err, on.Close()); err != nil {
-		return nil, err
+	return checked, errors.Join(err, on.Close())
+}
+
+func (c contest) countDown(ctx context.Context, quarantine time.Duration) error {
+	if quarantine > 0 {
+		fmt.Fprintf(c.say, "waiting: nodes cannot vote for %v because they may have restarted and lost locks\n", quarantine)
 	}
-	checked.PrintWarnings(c.say)
-	if checked.Quarantine > 0 {
-		fmt.Fprintf(c.say, "waiting: nodes cannot vote for %v because they may have restarted and lost locks\n", checked.Quarantine)
-	}
-	return checked.Nodes, preflight.CountDown(ctx, c.say, checked.Quarantine)
+	return preflight.CountDown(ctx, c.say, quarantine)
 }
 
 // requirements returns what the planned measurements need from the nodes.
