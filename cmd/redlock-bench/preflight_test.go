@@ -83,7 +83,7 @@ func checkNoKeys(t *testing.T, clients []*redis.Client) {
 // the text.
 func checkMeasured(t *testing.T, args []string) string {
 	t.Helper()
-	stdout, stderr, status := bench.Run(append(args, "-json", "-")...)
+	stdout, stderr, status := bench.Run(append(args, "-d", "2s", "-json", "-")...)
 	var r struct {
 		Measurements []struct {
 			Who     string
@@ -114,7 +114,7 @@ func TestCommandsWaitForNewServers(t *testing.T) {
 	commands.Go(func() { peerOnly = checkMeasured(t, onNodes(shortCompare+" -with redsync", urls...)) })
 	commands.Wait()
 	for _, text := range []string{ran, compared} {
-		if !strings.Contains(text, " 5s left") || strings.Contains(text, "quarantined until") {
+		if !strings.Contains(text, " 5s left") || strings.Contains(text, "no quorum") {
 			t.Errorf("want a countdown to the end of the quarantine:\n%s", text)
 		}
 	}
@@ -125,19 +125,20 @@ func TestCommandsWaitForNewServers(t *testing.T) {
 
 func TestRunListsAllMissingGrants(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ flags, revoked, db string }{
+	for name, test := range map[string]struct{ flags, revoked, path string }{
 		"as documented":  {},
 		"fair":           {flags: "-fair"},
 		"fenced":         {flags: "-fenced", revoked: "-exists -time"},
 		"without INFO":   {revoked: "-info -del"},
 		"only DEL":       {revoked: "~redlock-bench:* +scan -del"},
-		"other database": {db: "/2"},
+		"other database": {path: "/2"},
+		"client name":    {path: "?client_name=bench"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clients, urls := startWithDocumentedACL(t)
 			sendAll(t, "ACL SETUSER locker "+test.revoked, clients...)
 			for i := range urls {
-				urls[i] += test.db
+				urls[i] += test.path
 			}
 			args := onNodes(shortRun+" -durable "+test.flags, urls...)
 			applyGrants(t, args, clients)

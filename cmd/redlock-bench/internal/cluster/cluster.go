@@ -185,11 +185,11 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	return found
 }
 
-// deniesInfo reports whether err rejects INFO itself, rather than the SELECT that precedes it
+// deniesInfo reports whether err rejects INFO itself, rather than a command that precedes it
 // on a new connection.
 func deniesInfo(err error) bool {
 	denied := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
-	return denied && !strings.Contains(err.Error(), "'select'")
+	return denied && !strings.Contains(err.Error(), "'select'") && !strings.Contains(err.Error(), "'client")
 }
 
 // DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores

@@ -49,6 +49,9 @@ func (p Plan) neededCommands(n node) []string {
 	if login.db != 0 {
 		commands = append(commands, "select")
 	}
+	if login.clientName != "" {
+		commands = append(commands, "client|setname")
+	}
 	return slices.Compact(slices.Sorted(slices.Values(append(commands, p.Commands...))))
 }
 
@@ -146,6 +149,17 @@ func (p Plan) allRules(n node) []string {
 	return rules
 }
 
+// grantAdvice tells how to add rules to the user of n.
+func grantAdvice(n node, rules []string) string {
+	advice := "on each server, run:\n  " + grantCommand(n, rules)
+	f := n.audit.Facts
+	untestedChannel := f != nil && !f.RefusedChannel && slices.Contains(rules, channelRule)
+	if f == nil || untestedChannel {
+		advice += "\nif a server rejects a pattern, the user does not need it: run the command without it"
+	}
+	return advice
+}
+
 // plainWord matches an argument that neither a shell nor redis-cli would change.
 var plainWord = regexp.MustCompile(`^[\w+.:@-]+$`)
 
@@ -168,9 +182,10 @@ func grantCommand(n node, rules []string) string {
 
 // A login is how a node's URL tells clients to connect to its master.
 type login struct {
-	user    string
-	db      int
-	cluster bool
+	user       string
+	db         int
+	clientName string
+	cluster    bool
 }
 
 // parseLogin returns the login of nodeURL, or the zero login if the URL is invalid.
@@ -181,10 +196,10 @@ func parseLogin(nodeURL string) login {
 	}
 	switch a := addrs[0]; {
 	case a.Sentinel != nil:
-		return login{user: a.Sentinel.Username, db: a.Sentinel.DB}
+		return login{user: a.Sentinel.Username, db: a.Sentinel.DB, clientName: a.Sentinel.ClientName}
 	case a.Cluster != nil:
-		return login{user: a.Cluster.Username, cluster: true}
+		return login{user: a.Cluster.Username, clientName: a.Cluster.ClientName, cluster: true}
 	default:
-		return login{user: a.Options.Username, db: a.Options.DB}
+		return login{user: a.Options.Username, db: a.Options.DB, clientName: a.Options.ClientName}
 	}
 }

@@ -51,7 +51,7 @@ func (n node) isExcluded() bool {
 }
 
 var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: " +
-	"pass -durable if it will not restart meanwhile, or use the run command")
+	"use the run command; or, if it will not restart meanwhile, pass -durable and ignore the warning about that flag")
 
 // waitsInVain reports whether n is quarantined for every new client. A comparison starts one
 // for each measurement.
@@ -82,7 +82,7 @@ func (p Plan) findObstacles(n node, all []node) (faults []error) {
 		faults = append(faults, n.state.Err)
 	}
 	if rules := p.missingRules(n); len(rules) > 0 {
-		faults = append(faults, fmt.Errorf("the user lacks permissions; on each server, run:\n  %s", grantCommand(n, rules)))
+		faults = append(faults, fmt.Errorf("the user lacks permissions; %s", grantAdvice(n, rules)))
 	}
 	if len(faults) == 0 {
 		faults = append(faults, p.reword(n.audit.WhyNot))
@@ -95,7 +95,7 @@ func (p Plan) explainRejection(n node) error {
 	_, replied := errors.AsType[redis.Error](n.state.Err)
 	switch {
 	case redis.HasErrorPrefix(n.state.Err, "NOPERM"):
-		return fmt.Errorf("%w; other permissions could not be tested, so grant all of these:\n  %s", n.state.Err, grantCommand(n, p.allRules(n)))
+		return fmt.Errorf("%w; other permissions could not be tested; to grant them all %s", n.state.Err, grantAdvice(n, p.allRules(n)))
 	case replied && n.exclusion != "":
 		return p.reword(n.exclusion)
 	}
@@ -105,7 +105,10 @@ func (p Plan) explainRejection(n node) error {
 // findWarnings returns the faults of a node that the benchmark can use.
 func (p Plan) findWarnings(n node) (faults []error) {
 	if rules := p.missingRules(n); len(rules) > 0 {
-		faults = append(faults, fmt.Errorf("some calls may fail, because the user lacks permissions; on each server, run:\n  %s", grantCommand(n, rules)))
+		faults = append(faults, fmt.Errorf("some calls may fail, because the user lacks permissions; %s", grantAdvice(n, rules)))
+	}
+	if n.exclusion != "" {
+		faults = append(faults, p.reword("could not be audited, and may be quarantined: "+n.exclusion))
 	}
 	for _, text := range n.risks {
 		faults = append(faults, p.reword(text))
@@ -118,7 +121,7 @@ var flagNames = strings.NewReplacer(
 	"set Config.BestEffort (-best-effort)", "pass -best-effort",
 	"set Config.AllowUnidentified (-allow-unidentified in the commands)", "pass -allow-unidentified",
 	", or a cluster client with Open or FromShards", "",
-	"raise NodeTimeout, up to a quarter of the TTL, or move the node closer", "run closer to the node, lower -rtt, or raise the -node-timeout of a drill",
+	"raise NodeTimeout, up to a quarter of the TTL, or move the node closer", "run closer to the node or, except in compare, raise -ttl, which raises that timeout up to 1s",
 	"Config.Strict", "-strict",
 	"Config.Fenced", "-fenced",
 	"Config.AllowUnidentified", "-allow-unidentified",
