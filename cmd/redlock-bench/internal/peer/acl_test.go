@@ -25,6 +25,9 @@ func TestCommandsSufficeForHandover(t *testing.T) {
 	for _, l := range []Lock{redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock} {
 		t.Run(l.Name, func(t *testing.T) {
 			s, site := restrictedSite(t, l)
+			if l.Name == rueidisLock.Name && redisproc.MajorVersion(t) < 7 {
+				t.Skip("rueidislock needs SET PXAT, which Redis 6.0 lacks")
+			}
 			holder, waiter := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
