@@ -73,7 +73,9 @@ func fillPool(ctx context.Context, c *redis.Client, key string) error {
 		conns[i] = c.Conn()
 		defer conns[i].Close() // returns the connection to the pool
 	}
-	for batch := range slices.Chunk(conns, dialBatch) {
+	// The first handshake goes alone. It changes options that the Conns share without a lock.
+	batches := slices.AppendSeq([][]*redis.Conn{conns[:1]}, slices.Chunk(conns[1:], dialBatch))
+	for _, batch := range batches {
 		errs := make([]error, len(batch))
 		var wg sync.WaitGroup
 		for i, conn := range batch {
