@@ -3,7 +3,6 @@ package preflight
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -50,8 +49,7 @@ func (n node) isExcluded() bool {
 	return n.audit.Facts != nil && !n.audit.Votes && n.audit.QuarantinedS == 0
 }
 
-var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: " +
-	"use the run command; or, if it will not restart meanwhile, pass -durable and ignore the warning about that flag")
+var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: use the run command")
 
 // waitsInVain reports whether n is quarantined for every new client. A comparison starts one
 // for each measurement.
@@ -130,12 +128,9 @@ var flagNames = strings.NewReplacer(
 	"unset Strict", "omit -strict",
 )
 
-// movingAdvice matches the audit's link for moving a service's locks to another server.
-var movingAdvice = regexp.MustCompile(` \(to move safely, [^)]*\)`)
-
 // reword adapts a finding of the audit to the user of a benchmark.
 func (p Plan) reword(finding string) error {
-	text := flagNames.Replace(movingAdvice.ReplaceAllString(finding, ""))
+	text := flagNames.Replace(finding)
 	if p.Comparison {
 		text = strings.NewReplacer("pass -best-effort", "use run -best-effort", "set -strict on all clients", "use run -strict", "-strict", "run -strict").Replace(text)
 	}
