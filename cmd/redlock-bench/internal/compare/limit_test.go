@@ -33,6 +33,9 @@ func TestCommandRateRejectsUnexpectedOutput(t *testing.T) {
 func TestCommandRateTimesOutOnHungServer(t *testing.T) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
+		if os.Getenv("CI") == "true" && !testing.Short() { // the quick tests obtain only a server
+			t.Fatal(err)
+		}
 		t.Skip(err)
 	}
 	s := redisproc.StartForTest(t, redisproc.Options{})
