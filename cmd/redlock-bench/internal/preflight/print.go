@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
 )
 
 // PrintWarnings writes r.Warnings to w.
@@ -23,9 +25,7 @@ func CountDown(ctx context.Context, w io.Writer, d time.Duration) error {
 			step = time.Minute
 		}
 		left := (d - 1).Truncate(step)
-		select {
-		case <-time.After(d - left):
-		case <-ctx.Done():
+		if err := clock.Sleep(ctx, clock.System{}, d-left); err != nil {
 			return interruption(ctx)
 		}
 		if left > 0 {

@@ -29,7 +29,8 @@ type testbed struct {
 // the session cannot run on them.
 func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState, error) {
 	c := on.Cluster
-	c.Durable = s.durable || c.Durable && !s.isDrill() && !s.bestEffort
+	assumedDurable := c.Durable && !s.isDrill() && !s.bestEffort
+	c.Durable = s.durable || assumedDurable
 	c.AllowUnidentified = s.allowUnidentified || s.bestEffort
 	if s.proxied() {
 		if err := c.AddProxies(s.rtt); err != nil {
@@ -124,7 +125,8 @@ func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 
 // maxTTL returns the value for Config.MaxTTL.
 func (s settings) maxTTL() time.Duration {
-	if s.isDrill() || s.strict && s.nodes.Kind == cli.KindRemote {
+	awaitsMarkers := s.strict && s.nodes.Kind == cli.KindRemote
+	if s.isDrill() || awaitsMarkers {
 		return s.ttl // keeps the quarantine of restarted nodes and new markers short
 	}
 	return max(s.ttl, 30*time.Second)
