@@ -2,13 +2,11 @@ package httpguard
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -108,13 +106,7 @@ func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handl
 	}, nil
 }
 
-var guardInternals = guardaccess.Internals.(interface {
-	Config(*idempotency.Guard) idempotency.Config
-	IsTransactional(*idempotency.Guard) bool
-	WithWait(*idempotency.Guard, time.Duration) *idempotency.Guard
-	WithWindow(*idempotency.Guard, time.Duration) *idempotency.Guard
-	DoUnrecorded(ctx context.Context, g *idempotency.Guard, operation, principal string, fn idempotency.Func) (idempotency.Info, error)
-})
+var guardInternals = guardaccess.Internals.(guardaccess.ForHTTP[idempotency.Guard, idempotency.Config, idempotency.Func, idempotency.Info])
 
 type idempotent struct {
 	IdempotentConfig

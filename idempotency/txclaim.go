@@ -150,7 +150,8 @@ func (c *txCall) open(ctx context.Context, owner Token) (guardaccess.Tx, Claim, 
 		tx, err := c.guard.txStore.Begin(ctx)
 		return tx, Claim{Outcome: Created}, err
 	}
-	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), c.overtime)
+	tombstone := c.guard.encodeResult(c.request.Key, Result{Tombstone: true})
+	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), tombstone, c.overtime)
 }
 
 // overtime returns how long after its expiry a record still counts. A request without a key is a

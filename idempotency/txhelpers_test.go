@@ -35,12 +35,12 @@ type fakeDB struct {
 // guard returns a Guard on db, and checks at the end of the test that it left no transaction open.
 func (db *fakeDB) guard(t *testing.T, c idempotency.Config) *idempotency.Guard {
 	t.Helper()
-	g, err := guardaccess.Internals.(interface {
-		NewTxGuard(txStore, idempotency.Config) (*idempotency.Guard, error)
-	}).NewTxGuard(db, c)
+	internals := guardaccess.Internals.(guardaccess.ForTxStore[idempotency.Guard, idempotency.Config, txStore])
+	c, err := internals.ResolveTxConfig(c)
 	if err != nil {
 		t.Fatal(err)
 	}
+	g := internals.NewTxGuard(db, c)
 	t.Cleanup(func() {
 		g.Wait(context.Background())
 		db.wantOpen(t, 0)
@@ -77,7 +77,7 @@ func (db *fakeDB) wantOpen(t *testing.T, want int32) {
 
 func (db *fakeDB) MaxConns() int { return int(db.maxConns.Load()) }
 
-func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
+func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ []byte, _ func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
 	if db.claim != nil {
 		if outcome, err := db.claim(ctx); err != nil || outcome != idempotency.Created {
 			return nil, idempotency.Claim{Outcome: outcome}, err

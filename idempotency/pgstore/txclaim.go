@@ -24,12 +24,12 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	return &operationTx{driverTx: tx}, nil
 }
 
-func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, overtime func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
+func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
 		return nil, idempotency.Claim{}, err
 	}
-	claim, err := s.claimIn(ctx, tx, r, overtime)
+	claim, err := s.claimIn(ctx, tx, r, tombstone, overtime)
 	if err != nil || claim.Outcome != idempotency.Created {
 		tx.rollback(ctx)
 		return nil, claim, addRemedy(err)
@@ -38,9 +38,9 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, overtim
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
-func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (idempotency.Claim, error) {
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (idempotency.Claim, error) {
 	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
-	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, s.tombstone(r.Key), retention}
+	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
 	statement, args := s.stmts.claim, record
 	for attempt := 1; ; attempt++ {
 		n, err := tx.exec(ctx, statement, args...)

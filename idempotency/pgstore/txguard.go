@@ -122,12 +122,9 @@ func handleOf[X any](ctx context.Context) (tx X) {
 
 type guardStore = guardaccess.TxStore[idempotency.ClaimRequest, idempotency.Claim, idempotency.Key, idempotency.Record]
 
-var guardInternals = guardaccess.Internals.(interface {
-	NewTxGuard(guardStore, idempotency.Config) (*idempotency.Guard, error)
-	Config(*idempotency.Guard) idempotency.Config
-	Tombstone(*idempotency.Guard, idempotency.Key) []byte
-})
+var guardInternals = guardaccess.Internals.(guardaccess.ForTxStore[idempotency.Guard, idempotency.Config, guardStore])
 
+// newTxGuard resolves the settings, builds a store with them, and returns a Guard on that store.
 func newTxGuard(ctx context.Context, c TxConfig, maxConns func() int, begin beginFunc) (*idempotency.Guard, error) {
 	base, err := buildStatements(c.Table)
 	if err != nil {
@@ -136,17 +133,14 @@ func newTxGuard(ctx context.Context, c TxConfig, maxConns func() int, begin begi
 	if _, ok := isolationClauses[c.Isolation]; !ok {
 		return nil, fmt.Errorf("%w: pgstore.TxConfig.Isolation is %v: want Read Committed, Repeatable Read or Serializable", idempotency.ErrInvalid, c.Isolation)
 	}
-	s := &txStore{beginTx: begin, maxConns: maxConns, isolation: c.Isolation}
-	guard, err := guardInternals.NewTxGuard(s, idempotency.Config{
+	config, err := guardInternals.ResolveTxConfig(idempotency.Config{
 		Retention: c.Retention, ExecTimeout: c.ExecTimeout, StoreTimeout: c.StoreTimeout,
 		MaxResponse: c.MaxResponse, Holder: c.Holder, Seal: c.Seal, Trace: c.Trace,
 	})
 	if err != nil {
 		return nil, err
 	}
-	config := guardInternals.Config(guard)
-	s.tombstone = func(k idempotency.Key) []byte { return guardInternals.Tombstone(guard, k) }
-	s.ownTimeouts = limitTo(config.StoreTimeout)
+	s := &txStore{beginTx: begin, maxConns: maxConns, isolation: c.Isolation, ownTimeouts: limitTo(config.StoreTimeout)}
 	err = s.transact(ctx, limitTo(setupTimeout), func(tx driverTx) (err error) {
 		s.stmts, err = prepareTable(ctx, tx, base, config.ExecTimeout)
 		return err
@@ -154,7 +148,7 @@ func newTxGuard(ctx context.Context, c TxConfig, maxConns func() int, begin begi
 	if err != nil {
 		return nil, fmt.Errorf("pgstore: prepare table %s: %w", base.table, err)
 	}
-	return guard, nil
+	return guardInternals.NewTxGuard(s, config), nil
 }
 
 // setupTimeout limits each statement of prepareTable, which may wait for other processes.

@@ -20,7 +20,6 @@ type txStore struct {
 	isolation   sql.IsolationLevel // of operations
 	stmts       txStatements
 	ownTimeouts string // statement that limits a transaction without an operation
-	tombstone   func(idempotency.Key) []byte
 }
 
 func (s *txStore) MaxConns() int { return s.maxConns() }

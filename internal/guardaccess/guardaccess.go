@@ -2,11 +2,42 @@
 // are not in its API.
 package guardaccess
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
-// Internals has the methods in idempotency/access.go, which sets it. This package cannot name
-// their types, so each user asserts the interface that it needs when it is initialized.
+// Internals implements ForHTTP and ForTxStore. Package idempotency sets it, and checks both at
+// compile time. It imports this package, so the interfaces take its types as parameters.
 var Internals any
+
+// ForHTTP holds the functions that package httpguard uses.
+type ForHTTP[Guard, Config, Func, Info any] interface {
+	// Config returns the settings of g, with defaults applied.
+	Config(g *Guard) Config
+
+	// IsTransactional reports whether g comes from NewTxGuard.
+	IsTransactional(g *Guard) bool
+
+	// WithWait returns a view of g whose duplicates wait up to d.
+	WithWait(g *Guard, d time.Duration) *Guard
+
+	// WithWindow returns a view of g whose records are identified by content and last for window.
+	WithWindow(g *Guard, window time.Duration) *Guard
+
+	// DoUnrecorded is like the Do of a transactional Guard, but keeps no record. The execution's
+	// key has a random Value, because the operation may pass it to other systems.
+	DoUnrecorded(ctx context.Context, g *Guard, operation, principal string, fn Func) (Info, error)
+}
+
+// ForTxStore holds the functions that package pgstore uses. Store is an instance of TxStore.
+type ForTxStore[Guard, Config, Store any] interface {
+	// ResolveTxConfig applies the defaults of a transactional Guard to c, and validates the result.
+	ResolveTxConfig(c Config) (Config, error)
+
+	// NewTxGuard returns a transactional Guard. c must come from ResolveTxConfig.
+	NewTxGuard(s Store, c Config) *Guard
+}
 
 // StepExpire is the idempotency.CallEvent.Step of a call that deletes expired records.
 const StepExpire = "expire"

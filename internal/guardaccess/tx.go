@@ -14,7 +14,10 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Claim begins a transaction and claims a key in it. The Tx is nil, and the transaction
 	// has ended, unless the error is nil and the outcome is Created. A record that expired less
 	// than overtime() ago still counts, unless it has been deleted.
-	Claim(ctx context.Context, r ClaimRequest, overtime func() time.Duration) (Tx, Claim, error)
+	//
+	// The new record's response is tombstone, so that the key stays used if the operation commits
+	// the transaction itself.
+	Claim(ctx context.Context, r ClaimRequest, tombstone []byte, overtime func() time.Duration) (Tx, Claim, error)
 
 	// Begin begins a transaction that has no record.
 	Begin(ctx context.Context) (Tx, error)
