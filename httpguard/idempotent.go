@@ -111,7 +111,7 @@ var guardInternals = guardaccess.Internals.(guardaccess.ForHTTP[idempotency.Guar
 type idempotent struct {
 	IdempotentConfig
 	guard       *idempotency.Guard
-	windowGuard *idempotency.Guard // for requests without a key; nil without KeylessWindow
+	windowGuard *idempotency.Guard // for windowed requests; nil without KeylessWindow
 	listed      map[string]bool    // set of StoreHeaders
 
 	transactional bool // guard runs handlers in transactions
@@ -122,7 +122,7 @@ type idempotent struct {
 type guardCall struct {
 	idempotency.Request
 	guard   *idempotency.Guard
-	keyless bool // the client sent no key
+	keyless bool // the client sent no key, so the request is windowed or unrecorded
 	opaque  bool // different fingerprints do not prove that the requests differ
 }
 

@@ -8,7 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// serveKeyless handles a request that has a guarded method but no key.
+// serveKeyless handles a request that has a guarded method but no key. Such a request is windowed
+// if it gets a record that is identified by its content, and unrecorded if it gets only a
+// transaction. Otherwise it passes through.
 func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if i.Required {
 		i.keyMissingProblem().write(w, r, i.DocsURL)
@@ -23,7 +25,7 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 		principal := i.Principal(r)
 		switch {
 		case hasWindow && principal != "":
-			i.serveInWindow(w, r, principal, next)
+			i.serveWindowed(w, r, principal, next)
 		case i.transactional:
 			i.runUnrecorded(w, r, principal, next)
 		default:
@@ -32,8 +34,8 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 	}))
 }
 
-// serveInWindow guards a request that is identified by its content.
-func (i *idempotent) serveInWindow(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
+// serveWindowed guards a request that is identified by its content.
+func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	body, r, err := bufferBody(w, r, i.MaxBody)
 	if err != nil {
 		bodyProblem(r, err).write(w, r, i.DocsURL)
@@ -41,16 +43,16 @@ func (i *idempotent) serveInWindow(w http.ResponseWriter, r *http.Request, princ
 	}
 	defer removeUploads(r, r.MultipartForm)
 	c := guardCall{guard: i.windowGuard, keyless: true}
-	c.Fingerprint = i.keylessFingerprint(r, body)
+	c.Fingerprint = i.windowedFingerprint(r, body)
 	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
 	i.runOrReplay(w, r, c, next)
 }
 
-// keylessFingerprint returns the fingerprint of a request without a key. Invalid content is compared
+// windowedFingerprint returns the fingerprint of a windowed request. Invalid content is compared
 // byte for byte, and rejecting it is left to the handler.
-func (i *idempotent) keylessFingerprint(r *http.Request, body []byte) fingerprint.Print {
+func (i *idempotent) windowedFingerprint(r *http.Request, body []byte) fingerprint.Print {
 	scheme := i.Schemes[0]
 	print, err := i.Fingerprint(scheme, r, body)
 	if err != nil {

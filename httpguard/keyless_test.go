@@ -80,7 +80,7 @@ func TestDoubleClickGivesOneOrderAndItsConfirmation(t *testing.T) {
 	}
 }
 
-func TestKeylessOutcomeDecidesWhetherDuplicateRuns(t *testing.T) {
+func TestWindowedOutcomeDecidesWhetherDuplicateRuns(t *testing.T) {
 	means := func(e Effect, status int) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			RunOf(r.Context()).Means(e)
@@ -133,7 +133,7 @@ func (s lingeringStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (
 // Renew fails, so an owner looks as if it had crashed.
 func (lingeringStore) Renew(context.Context, idempotency.RenewRequest) error { return errDied }
 
-func TestKeylessCrashBlocksForOneWindow(t *testing.T) {
+func TestWindowedCrashBlocksForOneWindow(t *testing.T) {
 	for _, c := range []struct {
 		extra   time.Duration
 		waiters int
@@ -162,7 +162,7 @@ func TestKeylessCrashBlocksForOneWindow(t *testing.T) {
 	}
 }
 
-func TestKeylessIdentity(t *testing.T) {
+func TestWindowedIdentity(t *testing.T) {
 	from := func(user string) *http.Request {
 		r := click()
 		r.Header.Set("User", user)
@@ -201,7 +201,7 @@ func TestKeylessIdentity(t *testing.T) {
 	}
 }
 
-func TestKeyCannotNameKeylessRecord(t *testing.T) {
+func TestKeyCannotNameWindowedRecord(t *testing.T) {
 	s := newService(t, IdempotentConfig{KeylessWindow: time.Hour}, idempotency.Config{})
 	record(s.handler, click())
 	for stored := range s.store.List(t.Context(), idempotency.Filter{}) {

@@ -49,7 +49,7 @@ func (c *leaseCall) claim(ctx context.Context) (Claim, error) {
 	c.ex = c.guard.newExecution(c.request)
 	c.claimed = c.guard.config.Clock.Now()
 	claim, err := c.guard.claimRecord(ctx, c.request, c.ex.owner)
-	if c.guard.keyless && claim.Outcome == Takeover {
+	if c.guard.windowed && claim.Outcome == Takeover {
 		// The window has ended, although the store may keep the record a moment longer.
 		claim.Outcome = Created
 		c.ex.reconciled = true

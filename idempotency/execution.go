@@ -28,7 +28,7 @@ type Execution struct {
 	Degraded bool
 
 	guard       *Guard
-	record      Key // differs from Key if the request has no key
+	record      Key // differs from Key if the record is windowed
 	owner       Token
 	fingerprint fingerprint.Print
 	startedAt   time.Time // by the store's clock; zero if Degraded

@@ -23,7 +23,7 @@ type Guard struct {
 	// Package httpguard sets these on copies of a Guard, called views.
 	servesHTTP bool          // true in every view
 	wait       time.Duration // see withWait
-	keyless    bool          // see withWindow
+	windowed   bool          // records are identified by content; see withWindow
 
 	*guardState
 }
@@ -239,7 +239,7 @@ func (g *Guard) claimAndTrace(ctx context.Context, r Request, c claimer) (Claim,
 }
 
 func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
-	needsOperator := g.config.Reconciler == nil && !g.keyless
+	needsOperator := g.config.Reconciler == nil && !g.windowed
 	if claim.Outcome == Undecided && needsOperator {
 		ctx = guardaccess.WithoutReconciler(ctx)
 	}

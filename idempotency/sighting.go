@@ -30,7 +30,7 @@ func (g *Guard) mayHaveVanished(last sighting, claim Claim, now clock.Instant) b
 	before, after := last.claim.Record, claim.Record
 	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
 	recreated := !after.StartedAt.Equal(before.StartedAt)
-	unreconciled := g.keyless && after.Attempt != before.Attempt
+	unreconciled := g.windowed && after.Attempt != before.Attempt
 	replaced := unfinished && (recreated || unreconciled)
 	if claim.Outcome != Created && !replaced {
 		return false

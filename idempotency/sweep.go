@@ -83,7 +83,7 @@ func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 		if err != nil {
 			return due, err
 		}
-		if record.isKeyless() {
+		if record.isWindowed() {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(due, record, func(a, b Record) int { return a.LeaseUntil.Compare(b.LeaseUntil) })

@@ -154,10 +154,10 @@ func (c *txCall) open(ctx context.Context, owner Token) (guardaccess.Tx, Claim, 
 	return c.guard.txStore.Claim(ctx, c.guard.claimRequest(c.request, owner), tombstone, c.overtime)
 }
 
-// overtime returns how long after its expiry a record still counts. A request without a key is a
+// overtime returns how long after its expiry a record still counts. A windowed request is a
 // duplicate if it arrived within the window, even if a busy pool or a slow commit then delays it.
 func (c *txCall) overtime() time.Duration {
-	if !c.guard.keyless {
+	if !c.guard.windowed {
 		return 0
 	}
 	return c.guard.config.Clock.Now().Lower(c.arrived)

@@ -22,7 +22,7 @@ func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (
 			}
 			// An UNKNOWN record that was taken over keeps its Reason.
 			unknown := r.State == StateUnknown || r.Reason != ""
-			if unknown && !r.isKeyless() {
+			if unknown && !r.isWindowed() {
 				keys[r.Key] = struct{}{}
 			}
 		}

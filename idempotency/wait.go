@@ -36,7 +36,7 @@ func (g *Guard) withWait(d time.Duration) *Guard {
 // different outcome. It keeps waiting if the store fails, so a known duplicate never runs degraded.
 func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, error) {
 	if g.wait == 0 {
-		if g.keyless {
+		if g.windowed {
 			return claimWithGrace(ctx, c)
 		}
 		return c.claim(ctx)

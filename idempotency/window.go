@@ -8,12 +8,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// withWindow returns a view of g for requests without a key, whose Key.Value is a digest of their
+// withWindow returns a view of g for windowed requests, whose Key.Value is a digest of their
 // content. No store can shorten a retention, so a record never has more than window left. It
 // expires at the moment when it would otherwise need a Reconciler.
 func (g *Guard) withWindow(window time.Duration) *Guard {
 	view := *g
-	view.keyless = true
+	view.windowed = true
 	view.config.Lease = window
 	view.config.Retention = window
 	view.config.UnknownRetry = window
@@ -26,8 +26,8 @@ func (g *Guard) withWindow(window time.Duration) *Guard {
 
 // recordKey returns the key of the record for a request with key k.
 func (g *Guard) recordKey(k Key) Key {
-	if g.keyless {
-		k.Value = guardaccess.KeylessPrefix + k.Value
+	if g.windowed {
+		k.Value = guardaccess.WindowedPrefix + k.Value
 	}
 	return k
 }
@@ -35,11 +35,11 @@ func (g *Guard) recordKey(k Key) Key {
 // executionKey returns the key that an operation sees, given that of its record. Operations use it
 // as a unique key, so a digest of the content would reject a deliberate repetition forever.
 func (g *Guard) executionKey(record Key) Key {
-	if g.keyless {
+	if g.windowed {
 		record.Value = rand.Text()
 	}
 	return record
 }
 
-// isKeyless reports whether r is the record of a request without a key.
-func (r Record) isKeyless() bool { return strings.HasPrefix(r.Key.Value, guardaccess.KeylessPrefix) }
+// isWindowed reports whether r is identified by its request's content.
+func (r Record) isWindowed() bool { return strings.HasPrefix(r.Key.Value, guardaccess.WindowedPrefix) }

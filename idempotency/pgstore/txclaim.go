@@ -17,7 +17,7 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := execLast(ctx, tx, s.stmts.beginKeyless); err != nil {
+	if err := execLast(ctx, tx, s.stmts.beginUnrecorded); err != nil {
 		tx.rollback(ctx)
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func limitTo(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, tryLock, beginKeyless, finish, read, resolve, expired string
+	claim, claimExpired, tryLock, beginUnrecorded, finish, read, resolve, expired string
 }
 
 // buildTxStatements takes the table's qualified name, because an operation may change its
@@ -78,13 +78,13 @@ func buildTxStatements(table string, oid int64, execTimeout time.Duration) txSta
 			"{trylock}", tryLock, "{timeouts}", timeouts)...).Replace(source)
 	}
 	return txStatements{
-		claim:        in(txClaimSource, "{action}", "NOTHING"),
-		claimExpired: in(txClaimSource, "{action}", replaceExpired),
-		tryLock:      "SELECT " + tryLock,
-		beginKeyless: timeouts + ";" + setSavepoint,
-		finish:       in(txFinishSource),
-		read:         in(txReadSource),
-		resolve:      in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
-		expired:      in(expiredSource, "{unneeded}", pastOvertime),
+		claim:           in(txClaimSource, "{action}", "NOTHING"),
+		claimExpired:    in(txClaimSource, "{action}", replaceExpired),
+		tryLock:         "SELECT " + tryLock,
+		beginUnrecorded: timeouts + ";" + setSavepoint,
+		finish:          in(txFinishSource),
+		read:            in(txReadSource),
+		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
+		expired:         in(expiredSource, "{unneeded}", pastOvertime),
 	}
 }

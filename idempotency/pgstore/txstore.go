@@ -89,13 +89,13 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	})
 }
 
-// keylessMark occurs in the stored key of every request that has no key of its own.
-var keylessMark = strings.TrimPrefix(idempotency.Key{Value: guardaccess.KeylessPrefix}.String(), ":")
+// windowedMark occurs in the stored key of every windowed record.
+var windowedMark = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
 func (s *txStore) DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.expired, limit, keylessMark, micros(overtime))
+		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedMark, micros(overtime))
 		return err
 	})
 	return int(n), err

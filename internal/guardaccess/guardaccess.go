@@ -42,9 +42,10 @@ type ForTxStore[Guard, Config, Store any] interface {
 // StepExpire is the idempotency.CallEvent.Step of a call that deletes expired records.
 const StepExpire = "expire"
 
-// KeylessPrefix starts the Key.Value of the record of a request that has no key. A client cannot
-// send it, because a key in an HTTP header is printable.
-const KeylessPrefix = "\x1fkeyless-"
+// WindowedPrefix starts the Key.Value of a record that is identified by its request's content. A
+// client cannot send it, because a key in an HTTP header is printable. It is part of the stored
+// format, so its value must not change.
+const WindowedPrefix = "\x1fkeyless-"
 
 type noReconcilerKey struct{}
 

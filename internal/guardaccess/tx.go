@@ -28,8 +28,8 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Get reads a committed record.
 	Get(ctx context.Context, k Key) (Record, error)
 
-	// DeleteExpired deletes up to limit expired records and returns their number. It keeps the
-	// record of a request without a key for overtime after its expiry.
+	// DeleteExpired deletes up to limit expired records and returns their number. It keeps a
+	// windowed record for overtime after its expiry.
 	DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error)
 }
 

@@ -93,7 +93,7 @@ func TestTxGuardReplaysRecordThatExpiredDuringWait(t *testing.T) {
 	s.wantOrders(t, "", 1)
 }
 
-func TestTxGuardDeletesKeylessRecordOnlyAfterOvertime(t *testing.T) {
+func TestTxGuardDeletesWindowedRecordOnlyAfterOvertime(t *testing.T) {
 	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
 		wantResponse(t, post(protect(t, s.guard(t, 1, pgstore.TxConfig{}), forClicks, s.createOrder), ""), 201, "")
 		for _, c := range []struct {
@@ -141,7 +141,7 @@ func TestTxGuardComparesEachWaitingRequest(t *testing.T) {
 	}
 }
 
-func TestCompleteTxKeepsKeylessRecordForOneWindow(t *testing.T) {
+func TestCompleteTxKeepsWindowedRecordForOneWindow(t *testing.T) {
 	db, store := newStore(t, "CREATE TABLE orders (key text PRIMARY KEY)")
 	h := protect(t, guard(t, store, idempotency.Config{}), forClicks, func(w http.ResponseWriter, r *http.Request) {
 		ctx, run := r.Context(), httpguard.RunOf(r.Context())
