@@ -194,7 +194,7 @@ func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, c guard
 		i.runInTx(w, r, c, next)
 		return
 	}
-	i.runWithStore(w, r, c, next)
+	i.runWithLease(w, r, c, next)
 }
 
 // answerWithoutRunning replays result, or explains why the guard did not run the handler.

@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// runWithStore implements runOrReplay for a guard that has a store.
-func (i *idempotent) runWithStore(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
+// runWithLease implements runOrReplay for a guard that has a store, whose records have leases.
+func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	c.RunDegraded = i.RunDegraded
 	rec := newRecorder(w, i.MaxResponse)
 	result, info, err := c.guard.Do(r.Context(), c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
