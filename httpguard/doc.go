@@ -1,32 +1,64 @@
 // Package httpguard provides HTTP middleware that prevents duplicate requests
-// from taking effect twice. Both middlewares have the type func(http.Handler)
-// http.Handler and work with net/http and compatible routers:
+// from taking effect twice.
 //
-//   - [Idempotent] executes a request with an Idempotency-Key header once and
-//     replays the stored response to retries. With
-//     [IdempotentConfig.KeylessWindow] and [IdempotentConfig.Wait], it does the
-//     same for double clicks, which have no key.
-//   - [SubmitOnce] rejects duplicates with status 429. It is for services that
-//     have only a lock.
+// [Idempotent] executes a request with an Idempotency-Key header once, and
+// replays the response to retries. With a guard from
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard], the
+// handler's writes and its response commit in one PostgreSQL transaction:
 //
-// If both wrap one handler, in either order, Idempotent guards POST and PATCH
-// requests that have a key and SubmitOnce guards the rest. Both need the caller's
-// identity, so authentication and authorization must run first. Compression
-// middleware, if used, must also run first. For Echo and Gin, use the adapters in
-// this project's examples/routers.
+//	func ordersHandler(ctx context.Context, db *sql.DB, user func(*http.Request) string) (http.Handler, error) {
+//		guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
+//		if err != nil {
+//			return nil, err
+//		}
+//		once, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: user, Required: true, Wait: 10 * time.Second})
+//		if err != nil {
+//			return nil, err
+//		}
+//		return once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+//			_, err := pgstore.Tx(r.Context()).ExecContext(r.Context(), "INSERT INTO purchase (customer) VALUES ($1)", user(r))
+//			if err != nil {
+//				log.Print(err)
+//				http.Error(w, "try again", http.StatusInternalServerError) // rolls back
+//				return
+//			}
+//			w.WriteHeader(http.StatusCreated)
+//		})), nil
+//	}
 //
-// For a handler that writes only to one PostgreSQL database, give Idempotent a
-// guard from [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard].
-// The writes and the stored response then commit together.
+// A status below 400 commits the writes, and any other status undoes them. After
+// a 5xx, a retry runs the handler again. Most 4xx responses are replayed; see
+// [EffectOf]. For HTML forms, which send no key, replace Required with
+// [IdempotentConfig.KeylessWindow].
 //
-// # Limitations
+// The commit happens after the handler returns. In the handler, take locks with
+// pgstore.Hold instead of Locker.Do, and publish events through
+// pgstore.AfterCommit or an outbox. Package
+// [github.com/quorumlock/quorumlock/idempotency/pgstore] has an example.
 //
-// SubmitOnce detects duplicates only until the handler returns or the
-// configured window ends. Idempotent detects them for as long as the store
+// # Routers and other middleware
+//
+// The middleware has the type func(http.Handler) http.Handler, and works with
+// net/http and compatible routers. For Echo and Gin, use the adapters in this
+// project's examples/routers. It needs the caller's identity, so authentication
+// and authorization must run first. Compression middleware, if used, must also
+// run first.
+//
+// # Without a transaction
+//
+// If the handler's effects are not in one PostgreSQL database, give Idempotent a
+// guard from [idempotency.New]. It detects duplicates for as long as its store
 // retains the record, and reconciles an interrupted request before executing it
-// again; see package [idempotency]. Neither replaces a unique constraint in the
-// database, which still applies if the store loses records, or a fencing token,
-// which lets the database reject stale writes from a paused process.
+// again.
+//
+// [SubmitOnce] is for services that have only a lock. It rejects duplicates with
+// status 429, until the handler returns or the configured window ends. If both
+// middlewares wrap one handler, in either order, Idempotent guards POST and PATCH
+// requests that have a key and SubmitOnce guards the rest.
+//
+// Neither replaces a unique constraint in the database, which still applies if
+// the store loses records, or a fencing token, which lets the database reject
+// stale writes from a paused process.
 //
 // # Error responses
 //

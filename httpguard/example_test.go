@@ -32,7 +32,7 @@ func user(r *http.Request) string {
 
 // In this example, a retry with a key and a double click without one both receive
 // the original response.
-func Example() {
+func ExampleIdempotentConfig_doubleClicks() {
 	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{}) // use a shared store in production
 	if err != nil {
 		log.Fatal(err)

@@ -11,7 +11,12 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// IdempotentConfig configures [Idempotent]. Only Principal is required.
+// IdempotentConfig configures [Idempotent]. Most programs set three fields:
+//
+//   - Principal identifies the caller. It is the only field that must be set.
+//   - Required rejects requests without a key. For HTML forms, set KeylessWindow
+//     instead.
+//   - Wait lets a duplicate wait for the first response instead of getting 409.
 type IdempotentConfig struct {
 	// Principal returns the ID of the authenticated caller, typically from the
 	// request context. Keys are scoped to the principal, so different callers

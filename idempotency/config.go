@@ -9,8 +9,14 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// A Config configures a [Guard]. The zero value is valid, but most applications
-// should set Reconciler.
+// A Config configures a [Guard] from [New]. The zero value is valid, but most
+// programs set three fields:
+//
+//   - Reconciler finds out whether an interrupted operation took effect.
+//   - Retention is how long retries receive the stored result.
+//   - Trace reports outcomes to logs and metrics.
+//
+// A transactional Guard takes a pgstore.TxConfig instead.
 type Config struct {
 	// Lease is how long an execution owns its record without renewal, measured
 	// on the store's clock. It determines how soon a retry can take over after

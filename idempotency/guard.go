@@ -9,8 +9,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// A Guard executes operations once per key and replays their results. It is
-// safe for concurrent use and does not need to be closed. Its goroutines
+// A Guard executes operations once per key and replays their results. Create
+// one with [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard] or
+// [New].
+//
+// It is safe for concurrent use and does not need to be closed. Its goroutines
 // outlive a method call only if a store call was canceled or timed out before
 // the store replied, or while a transactional Guard deletes expired records or
 // keeps locks after an unconfirmed commit; see [Guard.Wait].
@@ -39,6 +42,45 @@ type guardState struct {
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping
 // [ErrInvalid] if s is nil or c contains invalid settings.
+//
+// # Leases and reconciliation
+//
+// The record of each key moves through these states:
+//
+//	(none) ──claim──▶ IN_PROGRESS ──complete──▶ SUCCESS ──retention──▶ (none)
+//	   ▲                 │   ▲
+//	   ├────no effect────┤   │ claim after the lease or retry delay:
+//	   │                 ▼   │ take over and reconcile first
+//	   └──resolved─── UNKNOWN ───resolved───▶ SUCCESS
+//
+// The call that claimed a record is its owner. IN_PROGRESS is ambiguous: the
+// owner may be running, may have crashed, or may have succeeded without storing
+// its result. The owner therefore holds a lease, measured on the store's clock,
+// and renews it while running. If the lease expires, one retry takes over the
+// record and calls the [Reconciler], which checks the application's source of
+// truth:
+//
+//   - If the operation took effect, its result is stored and replayed.
+//   - If it did not, the operation is executed.
+//   - If the outcome cannot be determined, the record becomes UNKNOWN. An
+//     operator can list such records and resolve them with [Guard.Resolve].
+//
+// A failed execution may already have taken effect, so an error frees the key
+// only if it is marked with [NoEffect].
+//
+// # Limitations
+//
+// A store can lose records, for example through Redis eviction or failover to a
+// lagging replica. The next retry then executes the operation again. If
+// duplicates are unacceptable, also enforce a database constraint, such as a
+// unique index on the user and idempotency key. The record and the operation's
+// own writes are not committed atomically unless they share a PostgreSQL
+// transaction; see
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
+//
+// A lease does not prevent stale writes. An execution's context is canceled
+// when its lease is lost, but that may be too late, and a paused process cannot
+// observe the cancellation.
 func New(s Store, c Config) (*Guard, error) {
 	if s == nil {
 		return nil, invalidf("store is nil")

@@ -3,8 +3,34 @@
 //
 // If all of an operation's effects go to the same database, use [NewTxGuard] or
 // [NewTxGuardPgx]. They keep the record in the operation's own transaction, which
-// [Tx] or [TxPgx] returns. They commit after the operation returns, so take locks
-// with [Hold], and announce the writes with [AfterCommit].
+// [Tx] or [TxPgx] returns. Pass the Guard to
+// [github.com/quorumlock/quorumlock/httpguard.Idempotent], or call
+// [idempotency.Guard.Do]. Each operation uses one connection, so limit the pool,
+// as with [sql.DB.SetMaxOpenConns].
+//
+// # Locks and events
+//
+// The Guard commits after the operation returns, so take locks with [Hold], and
+// announce the writes with [AfterCommit]. This handler does both:
+//
+//	func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeWorker func(context.Context)) http.HandlerFunc {
+//		return func(w http.ResponseWriter, r *http.Request) {
+//			ctx := r.Context()
+//			if _, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42"); err != nil {
+//				http.Error(w, "try again", http.StatusServiceUnavailable) // a 409 would be replayed to retries
+//				return
+//			}
+//			if err := sell(ctx); err != nil { // reads and writes through pgstore.Tx(ctx)
+//				http.Error(w, "try again", http.StatusInternalServerError)
+//				return
+//			}
+//			pgstore.AfterCommit(ctx, wakeWorker)
+//			w.WriteHeader(http.StatusCreated)
+//		}
+//	}
+//
+// A crash loses the function of AfterCommit. For an event that must be published,
+// insert a row into an outbox table through Tx, and let a worker send it.
 //
 // # Effects elsewhere
 //
