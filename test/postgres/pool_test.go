@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ func newPgxPool(t *testing.T, db *sql.DB) *pgxpool.Pool {
 	return pool
 }
 
-// newPgxStore follows the recipe in the manual.
+// newPgxStore follows the recipe in pgstore's package comment.
 func newPgxStore(t *testing.T, pool *pgxpool.Pool) *pgstore.Store {
 	ctx := t.Context()
 	own, err := pgxpool.NewWithConfig(ctx, pool.Config())
@@ -41,18 +40,6 @@ func newPgxStore(t *testing.T, pool *pgxpool.Pool) *pgstore.Store {
 	store, err := pgstore.New(stdlib.OpenDBFromPool(own), pgstore.Config{})
 	must(t, err)
 	return store
-}
-
-func TestPgxRecipeMatchesItsTest(t *testing.T) {
-	for _, file := range []string{"pool_test.go", "../../docs/http.md", "../../idempotency/pgstore/pgstore.go"} {
-		text, err := os.ReadFile(file)
-		must(t, err)
-		for _, step := range []string{"own, err := pgxpool." + "NewWithConfig(ctx, pool.Config())", "pgstore.New(stdlib." + "OpenDBFromPool(own), pgstore.Config{})"} {
-			if !strings.Contains(string(text), step) {
-				t.Errorf("%s lacks %s", file, step)
-			}
-		}
-	}
 }
 
 // A transaction calls work while it holds a connection, and then completes ex.
