@@ -43,7 +43,7 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
-	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md", "examples/routers/README.md"} {
+	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md", "docs/stores.md", "examples/routers/README.md"} {
 		page += strings.Join(lines(t, "../"+name), "\n")
 	}
 	for name, file := range map[string]string{

@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
-// situation is a row of the table in docs/http.md.
+// situation is a case under "Requests with a key" in docs/http.md (rows 1–8, 12 and 20), or under
+// "Responses" in docs/stores.md (the others). Only this test numbers the rows.
 type situation struct {
 	row     int
 	name    string

@@ -1,4 +1,4 @@
-// Package stack tests the setup that the manual recommends, as it is deployed:
+// Package stack tests the setup that docs/stores.md describes, as it is deployed:
 // several processes with a fenced Locker, both HTTP middlewares, pgstore behind
 // PgBouncer, and telemetry. It requires Redis, PostgreSQL and PgBouncer.
 package stack

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// protect and rejectDuplicates are the functions in docs/http.md, with the hooks
+// protect and rejectDuplicates are the functions in docs/stores.md, with the hooks
 // from telemetry/README.md and timeouts for a busy machine.
 func protect(createOrder http.Handler, db *sql.DB, user func(*http.Request) string, findOrder idempotency.Reconciler, t *telemetry.Telemetry) (http.Handler, error) {
 	store, err := pgstore.New(db, pgstore.Config{})

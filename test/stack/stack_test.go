@@ -243,7 +243,7 @@ func TestServiceUsesSetupFromManual(t *testing.T) {
 		"10 * time.Second", "time.Minute",
 		"string) (", "string, t *telemetry.Telemetry) (",
 		"Keyed: true", "Keyed: true, Decided: t.Submitted",
-	).Replace(read("../../docs/http.md"))
+	).Replace(read("../../docs/stores.md"))
 	if got := read("service_test.go"); got != want || got == "" {
 		t.Errorf("the recipes differ from the manual; want:\n%s", want)
 	}
