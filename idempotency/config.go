@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -76,19 +77,12 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	defaults := func(d *time.Duration, to time.Duration) {
-		if *d == 0 {
-			*d = to
-		}
-	}
-	defaults(&c.Lease, 15*time.Second)
-	defaults(&c.Retention, 24*time.Hour)
-	defaults(&c.ExecTimeout, 30*time.Second)
-	defaults(&c.UnknownRetry, 30*time.Second)
-	defaults(&c.StoreTimeout, min(2*time.Second, c.Lease/2))
-	if c.MaxResponse == 0 {
-		c.MaxResponse = 1 << 20
-	}
+	c.Lease = cmp.Or(c.Lease, 15*time.Second)
+	c.Retention = cmp.Or(c.Retention, 24*time.Hour)
+	c.ExecTimeout = cmp.Or(c.ExecTimeout, 30*time.Second)
+	c.UnknownRetry = cmp.Or(c.UnknownRetry, 30*time.Second)
+	c.StoreTimeout = cmp.Or(c.StoreTimeout, min(2*time.Second, c.Lease/2))
+	c.MaxResponse = cmp.Or(c.MaxResponse, 1<<20)
 	if c.Holder == "" {
 		host, _ := os.Hostname() // on error, the process ID alone identifies the holder
 		c.Holder = fmt.Sprintf("%s/%d", host, os.Getpid())
