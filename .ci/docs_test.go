@@ -48,8 +48,8 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 	}
 	for name, file := range map[string]string{
 		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
-		"doOnBoth": "test/failover/migration_test.go",
-		"routes":   "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
+		"sellHandler": "test/postgres/txrecipes_test.go", "doOnBoth": "test/failover/migration_test.go",
+		"routes": "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
@@ -57,6 +57,22 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
 			t.Errorf("%s in the manual differs from its copy in %s", name, file)
+		}
+	}
+}
+
+// The compiler does not check the code in a comment, and examples that need a server do not run.
+func TestReferenceShowsTestedRecipes(t *testing.T) {
+	read := func(name string) string { return strings.Join(lines(t, "../"+name), "\n") }
+	for _, c := range []struct{ name, tested, shown string }{
+		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/doc.go"},
+		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/orders_example_test.go"},
+		{"sellHandler", "test/postgres/txrecipes_test.go", "idempotency/pgstore/pgstore.go"},
+	} {
+		recipe := regexp.MustCompile(`(?ms)^func ` + c.name + `\(.*?^}$`).FindString(read(c.tested))
+		shown := strings.ReplaceAll(read(c.shown), "\n//\t", "\n")
+		if recipe == "" || !strings.Contains(shown, recipe) {
+			t.Errorf("%s in %s differs from its copy in %s", c.name, c.shown, c.tested)
 		}
 	}
 }
