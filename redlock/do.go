@@ -39,9 +39,11 @@ func Ran(err error) bool {
 }
 
 // ranError marks an error that Ran would otherwise take for a failed acquire.
-type ranError struct{ error }
+type ranError struct{ err error }
 
-func (e *ranError) Unwrap() error { return e.error }
+func (e *ranError) Error() string { return e.err.Error() }
+
+func (e *ranError) Unwrap() error { return e.err }
 
 // A doError joins the error of Do's function with the reason why its lease
 // ended early. The message keeps the two apart.

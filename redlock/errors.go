@@ -85,16 +85,8 @@ func quotedRenewal(err error) *renewalError {
 }
 
 // errReentrant is the form of ErrHeld for a caller that already holds the lock
-// and would deadlock by waiting.
-var errReentrant error = reentrantError{}
-
-type reentrantError struct{}
-
-func (reentrantError) Error() string {
-	return "redlock: already held by the caller (locks are not re-entrant)"
-}
-
-func (reentrantError) Unwrap() error { return ErrHeld }
+// and would deadlock by waiting. The verb %.0w wraps ErrHeld without printing it.
+var errReentrant = fmt.Errorf("redlock: already held by the caller (locks are not re-entrant)%.0w", ErrHeld)
 
 // An AttemptError describes a failed operation on a key. It wraps one of this package's
 // errors, a context's error, or both.
