@@ -44,6 +44,8 @@ func (c *Change) changesCode(p pkg) (bool, error) {
 		case name == "go.mod", name == "go.sum", name == "go.work", slices.Contains(p.paths(p.EmbedFiles), file):
 			return true, nil
 		case isTestFile(file), path.Ext(file) == ".md": // messages cite the manual, but do not read it
+		case path.Dir(file) == "." && path.Ext(file) != ".go": // belongs to the repository, not the root package
+			data = append(data, file)
 		case path.Dir(file) == path.Clean(Dir(p.ImportPath)):
 			return true, nil
 		default:

@@ -7,6 +7,7 @@ import (
 
 func TestAffectedPackages(t *testing.T) {
 	enterRepository(t, files{
+		"doc.go":              "package root",
 		"lib/lib.go":          "package lib\nimport _ \"embed\"\n//go:embed scripts\nvar s string\nconst help = \"docs/manual.md\"",
 		"lib/scripts/a.lua":   "return 1",
 		"lib/other.go":        "package lib",
@@ -33,7 +34,10 @@ func TestAffectedPackages(t *testing.T) {
 		"named by code":  {files{"compose.yml": "text"}, "./harness ./reader"},
 		"named by tests": {files{"docs/manual.md": "text"}, "./reader"},
 		"other page":     {files{"docs/al.md": "text", "lib/README.md": "text"}, ""},
-		"dependencies":   {files{"go.sum": "\n"}, "./harness ./lib ./page ./page/wasm ./reader ./tester ./user"},
+		"root package":   {files{"doc.go": "package root\n"}, "."},
+		"root test":      {files{"doc_test.go": "package root"}, "."},
+		"root files":     {files{"README.md": "text", "Makefile": "text"}, ""},
+		"dependencies":   {files{"go.sum": "\n"}, ". ./harness ./lib ./page ./page/wasm ./reader ./tester ./user"},
 	} {
 		got, err := changeOf(t, tt.change).AffectedPackages()
 		if err != nil || strings.Join(got, " ") != tt.want {

@@ -20,7 +20,13 @@ import (
 const modulePrefix = "github.com/quorumlock/quorumlock/"
 
 // Dir returns the directory of the workspace's package with the given import path.
-func Dir(importPath string) string { return "./" + strings.TrimPrefix(importPath, modulePrefix) }
+// That of the root package is ".".
+func Dir(importPath string) string {
+	if importPath+"/" == modulePrefix {
+		return "."
+	}
+	return "./" + strings.TrimPrefix(importPath, modulePrefix)
+}
 
 // A pkg holds the fields of go list that this package uses.
 type pkg struct {
@@ -53,7 +59,8 @@ func (p pkg) paths(names ...[]string) (paths []string) {
 
 func (p pkg) testFiles() []string { return p.paths(p.TestGoFiles, p.XTestGoFiles) }
 
-// isBelow reports whether name is in dir or one of its subdirectories.
+// isBelow reports whether name is in dir or one of its subdirectories. Nothing counts as
+// below the root, whose tests build no command.
 func isBelow(name, dir string) bool { return strings.HasPrefix(path.Clean(name), path.Clean(dir)+"/") }
 
 // output runs a command and returns its standard output.
