@@ -17,7 +17,13 @@ const (
 	fenceTTLs = 10   // minimum ratio of FenceTTL to MaxTTL
 )
 
-// A Config configures a [Locker]. The zero value is valid, except for [Open]. For advice,
+// A Config configures a [Locker]. Most programs set three fields: KeyPrefix, which is the
+// same in all clients; either Strict or BestEffort, depending on whether a second holder
+// would do harm; and Trace, to log outages and lost locks:
+//
+//	redlock.Config{KeyPrefix: "lock:", Strict: true, Trace: tracelog.Lock(slog.Default())}
+//
+// The zero value is valid, except for [Open]. For advice,
 // see https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#settings.
 type Config struct {
 	// TTL is how long a crashed holder blocks others. [Locker.Do] renews the lease, so work

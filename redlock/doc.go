@@ -1,24 +1,54 @@
 // Package redlock implements a distributed lock on Redis or Valkey. Create one [Locker]
-// per process with [Open], and run work under a lock with [Locker.Do]:
+// per process, with [Dial] from addresses or with [Open] from a go-redis client. This
+// takes a lock on three independent masters:
 //
-//	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
+//	nodes := []string{"10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"}
+//	locker, err := redlock.Dial(nodes, redlock.Config{KeyPrefix: "lock:", Strict: true})
 //	if err != nil {
 //		return err
 //	}
 //	defer locker.Close(ctx)
 //
-//	err = locker.WithMaxWait(time.Second).Do(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
+//	// With Strict, the first lock on new servers waits for 32 s.
+//	err = locker.WithMaxWait(time.Minute).Do(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
 //		return writeReport(ctx) // ctx is canceled if the lock is lost
 //	})
+//
+// A server that votes on locks is a node. With several nodes, as here or on a Cluster, a
+// lock needs a majority of them, called a quorum.
+//
+// # Taking a lock
+//
+// [Locker.Do] waits for the lock, renews it while the function runs, and releases it.
+//
+// To lock and unlock in separate steps, call [Locker.Acquire] and [Lease.Release].
+// [Locker.TryAcquire] is like Acquire, but does not wait for a holder. These leases do not
+// renew themselves: they expire after [Config.TTL] unless you call [Lease.KeepAlive] or
+// [Lease.Extend].
+//
+//	lease, err := locker.Acquire(ctx, "report")
+//	if err != nil {
+//		return err
+//	}
+//	defer lease.Release(ctx)
+//	lease.KeepAlive()
+//	return writeReport(lease.Context()) // canceled if the lock is lost
+//
+// Behind pgstore's transactional guard, Do would release the lock before the commit. Use
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Hold] there instead.
+//
+// # Modes
 //
 // A restart, flush or failover can lose a lock that is still held. Would a second holder
 // do harm?
 //   - No: set [Config.BestEffort]. Locking resumes at once.
 //   - Yes: set [Config.Strict]. The server is then quarantined: it grants nothing for
-//     32 s, until its lost locks have expired. That includes its first use.
+//     32 s, until its lost locks have expired. That includes its first use with a
+//     KeyPrefix. [Locker.Ready] waits until a quorum can vote.
 //
-// A server that votes on locks is a node. With several nodes, as from [Dial] or on a
-// Cluster, a lock needs a majority of them, called a quorum.
+// Setting neither selects a third mode, which Dial accepts but Open does not. It
+// quarantines a server that has just started or restarted, but can miss a flush, a
+// failover or a clock jump.
 //
 // # Errors
 //

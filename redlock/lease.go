@@ -17,6 +17,9 @@ import (
 
 // A Lease is a lock held until it is released, handed over or lost, or its Locker is
 // closed. It is safe for concurrent use. A nil or zero Lease is never held.
+//
+// [Locker.Acquire] and [Locker.TryAcquire] return a Lease, and [Locker.Do] passes one to
+// its function.
 type Lease struct {
 	locker     *Locker
 	key        string
