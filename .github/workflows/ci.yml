@@ -26,7 +26,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [gate, stress, faults, matrix, mutants, release]
+        stage: [gate, stress, faults, matrix, mutants, release, package]
         exclude:
           - stage: ${{ github.event_name != 'pull_request' && 'stress' || '' }} # it needs a base
     steps:
