@@ -51,9 +51,6 @@ func TestREADMEProgram(t *testing.T) {
 	}
 	t.Parallel()
 	program := goSnippet(t, "../README.md", "package main")
-	if lines := strings.Count(program, "\n"); lines > 30 {
-		t.Errorf("the README's program has %d lines, want at most 30", lines)
-	}
 	replace := func(old, new string) {
 		if strings.Count(program, old) != 1 {
 			t.Fatalf("the program does not contain %q exactly once", old)

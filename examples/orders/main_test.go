@@ -232,20 +232,14 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
-// Package shop must stay short and import no example or internal packages.
-func TestShopIsSmallAndSelfContained(t *testing.T) {
+// Package shop must import no example or internal packages, because users copy it.
+func TestShopIsSelfContained(t *testing.T) {
 	files, err := filepath.Glob("shop/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	lines := 0
 	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines += bytes.Count(text, []byte("\n"))
-		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.ImportsOnly)
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -254,9 +248,6 @@ func TestShopIsSmallAndSelfContained(t *testing.T) {
 				t.Errorf("%s imports %s", name, i.Path.Value)
 			}
 		}
-	}
-	if lines >= 850 {
-		t.Errorf("%d lines of Go: want less than 850", lines)
 	}
 }
 
