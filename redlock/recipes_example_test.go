@@ -53,15 +53,28 @@ func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string
 	if found {
 		return value, nil
 	}
-	err := locker.WithMaxWait(5*time.Second).Do(ctx, "build:"+key, func(ctx context.Context, _ *redlock.Lease) (err error) {
+	var buildErr error
+	fill := func(context.Context, *redlock.Lease) error {
 		if value, found = c.Get(ctx, key); found { // another process built it meanwhile
 			return nil
 		}
-		if value, err = build(ctx); err == nil {
+		if value, buildErr = build(ctx); buildErr == nil {
 			c.Set(ctx, key, value)
 		}
-		return err
-	})
+		return buildErr
+	}
+	err := locker.WithMaxWait(250*time.Millisecond).TryDo(ctx, "build:"+key, fill)
+	if !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) {
+		err = locker.WithMaxWait(5*time.Second).Do(ctx, "build:"+key, fill)
+	}
+	switch {
+	case redlock.Ran(err):
+		return value, buildErr
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case errors.Is(err, redlock.ErrNoQuorum), errors.Is(err, redlock.ErrTooSlow):
+		err = fill(ctx, nil) // without the lock
+	}
 	return value, err
 }
 

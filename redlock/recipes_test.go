@@ -120,6 +120,121 @@ func TestCacheRecipeLimitsOnlyTheWait(t *testing.T) {
 	})
 }
 
+// outages are the faults through which the cache recipe must serve a miss.
+var outages = map[string]func(*redlocktest.Node){
+	"down": (*redlocktest.Node).Down,
+	"hung": func(n *redlocktest.Node) { n.Slow(time.Minute) },
+}
+
+// cacheLocker returns one node and a BestEffort Locker that is connected to it.
+func cacheLocker(t *testing.T) (redlocktest.Nodes, *redlock.Locker) {
+	t.Helper()
+	nodes := redlocktest.NewNodes(1)
+	locker := nodes.Locker(t, redlock.Config{BestEffort: true})
+	if err := locker.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return nodes, locker
+}
+
+func TestCacheRecipeServesMissesPromptlyInOutage(t *testing.T) {
+	for name, fail := range outages {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				nodes, locker := cacheLocker(t)
+				fail(nodes[0])
+				var callers sync.WaitGroup
+				for range 50 {
+					callers.Go(func() {
+						var c memory // empty, so that every call is a miss
+						start := time.Now()
+						value, err := getOrBuild(t.Context(), locker, &c, "k", func(context.Context) (string, error) { return "news", nil })
+						if took := time.Since(start); value != "news" || err != nil || took > 250*time.Millisecond {
+							t.Errorf("got %q, %v after %v; want the value within 250ms", value, err, took)
+						}
+						if _, found := c.Get(t.Context(), "k"); !found {
+							t.Error("the value was not cached")
+						}
+					})
+					time.Sleep(100 * time.Millisecond)
+				}
+				callers.Wait()
+			})
+		})
+	}
+}
+
+func TestCacheRecipeReturnsResultOfOneBuild(t *testing.T) {
+	for _, lock := range []string{"kept", "lost", "unavailable"} {
+		// A build that takes a lock of its own can fail with the lock's errors.
+		for _, want := range []error{nil, errors.New("no news"), redlock.ErrHeld, redlock.ErrNoQuorum, redlock.ErrLost} {
+			t.Run(fmt.Sprint(lock, "/", want), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					var lost atomic.Bool
+					trace := &redlock.Trace{Lost: func(redlock.LostEvent) { lost.Store(true) }}
+					nodes := redlocktest.NewNodes(1)
+					if lock == "unavailable" {
+						nodes[0].Down()
+					}
+					locker := nodes.Locker(t, redlock.Config{BestEffort: true, Trace: trace})
+					var c memory
+					builds := 0
+					value, err := getOrBuild(t.Context(), locker, &c, "k", func(ctx context.Context) (string, error) {
+						builds++
+						if lock == "lost" {
+							nodes.Lose("build:k")
+						}
+						time.Sleep(time.Minute)
+						if ctx.Err() != nil {
+							return "", ctx.Err()
+						}
+						return "news", want
+					})
+					if lost.Load() != (lock == "lost") {
+						t.Fatalf("lock was lost: %v", lost.Load())
+					}
+					if !errors.Is(err, want) || builds != 1 {
+						t.Errorf("got %v after %d builds, want %v after one", err, builds, want)
+					}
+					if want == nil && value != "news" {
+						t.Errorf("got %q, want the built value", value)
+					}
+					if _, cached := c.Get(t.Context(), "k"); cached != (want == nil) {
+						t.Errorf("value was cached: %v", cached)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestCacheRecipeBuildsForWaiterInOutageUnlessCanceled(t *testing.T) {
+	for name, fail := range outages {
+		for timeout, want := range map[time.Duration]error{0: context.DeadlineExceeded, 4500 * time.Millisecond: context.DeadlineExceeded, time.Minute: nil} {
+			t.Run(fmt.Sprint(name, "/", timeout), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					nodes, locker := cacheLocker(t)
+					if _, err := nodes.Locker(t, redlock.Config{BestEffort: true}).Acquire(t.Context(), "build:k"); err != nil {
+						t.Fatal(err)
+					}
+					outage := time.AfterFunc(time.Second, func() { fail(nodes[0]) })
+					defer outage.Stop()
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
+					defer cancel()
+					built := false
+					_, err := getOrBuild(ctx, locker, &memory{}, "k", func(context.Context) (string, error) {
+						built = true
+						return "news", nil
+					})
+					if !errors.Is(err, want) || built != (want == nil) {
+						t.Errorf("got %v, built: %v; want %v", err, built, want)
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 	for deliveries := 1; deliveries <= 4; deliveries++ {
 		bubble.Test(t, func(t *testing.T) {
