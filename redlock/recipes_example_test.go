@@ -43,6 +43,14 @@ func outcome(err error) string {
 	return "not started: canceled, closed or invalid"
 }
 
+func isLocked(ctx context.Context, locker *redlock.Locker, key string) (bool, error) {
+	state, err := locker.Inspect(ctx, key)
+	if err != nil {
+		return false, err
+	}
+	return state.Held, nil
+}
+
 type cache interface {
 	Get(ctx context.Context, key string) (string, bool)
 	Set(ctx context.Context, key, value string)

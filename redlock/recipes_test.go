@@ -44,6 +44,27 @@ func TestErrorRecipeDistinguishesWorkFromLock(t *testing.T) {
 	})
 }
 
+func TestInspectRecipeDistinguishesFreeHeldAndUnknown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		locker := nodes.Locker(t, redlock.Config{})
+		if locked, err := isLocked(t.Context(), locker, "k"); locked || err != nil {
+			t.Errorf("free key: got %v, %v", locked, err)
+		}
+		if _, err := nodes.Locker(t, redlock.Config{}).Acquire(t.Context(), "k"); err != nil {
+			t.Fatal(err)
+		}
+		if locked, err := isLocked(t.Context(), locker, "k"); !locked || err != nil {
+			t.Errorf("held key: got %v, %v", locked, err)
+		}
+		nodes[0].Down()
+		nodes[1].Down()
+		if _, err := isLocked(t.Context(), locker, "k"); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("two nodes down: got %v, want ErrNoQuorum", err)
+		}
+	})
+}
+
 func TestOrderRecipeHoldsBothKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
