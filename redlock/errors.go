@@ -85,8 +85,16 @@ func quotedRenewal(err error) *renewalError {
 }
 
 // errReentrant is the form of ErrHeld for a caller that already holds the lock
-// and would deadlock by waiting. The verb %.0w wraps ErrHeld without printing it.
-var errReentrant = fmt.Errorf("redlock: already held by the caller (locks are not re-entrant)%.0w", ErrHeld)
+// and would deadlock by waiting.
+var errReentrant = reentrantError{}
+
+type reentrantError struct{}
+
+func (reentrantError) Error() string {
+	return "redlock: already held by the caller (locks are not re-entrant)"
+}
+
+func (reentrantError) Unwrap() error { return ErrHeld }
 
 // An AttemptError describes a failed operation on a key. It wraps one of this package's
 // errors, a context's error, or both.

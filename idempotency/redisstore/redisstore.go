@@ -86,10 +86,10 @@ func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempoten
 
 // redactedError omits the command arguments echoed in a server error, which include
 // the caller's key and the owner's token.
-type redactedError struct{ error }
+type redactedError struct{ err error }
 
-func (e redactedError) Error() string { return reason.WithoutWords(e.error.Error()) }
-func (e redactedError) Unwrap() error { return e.error }
+func (e redactedError) Error() string { return reason.WithoutWords(e.err.Error()) }
+func (e redactedError) Unwrap() error { return e.err }
 
 // runOwnerScript runs a script that returns an integer. Zero means that the caller
 // does not own the record and is reported as ErrLeaseLost.
