@@ -26,8 +26,9 @@ type Trace struct {
 	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
 	// Node is called when a node connects, disconnects, is excluded from voting or fails
-	// its first connection, but not for failed reconnects. It is also called, with Up and Err
-	// both set, once when a node's host name moves and the Locker cannot follow it.
+	// its first connection, but not for failed reconnects. It is also called once if a node's
+	// host name moves and the Locker cannot follow it. The event's Up is then true, because
+	// the old server still votes, and its Err says why the Locker cannot move.
 	Node func(NodeEvent)
 	// Quarantined is called when a quarantine starts, restarts or is first seen.
 	Quarantined func(QuarantineEvent)
