@@ -32,8 +32,9 @@ const (
 // cancels the handler's context. The context is canceled after the guard's
 // ExecTimeout, or with cause [idempotency.ErrLeaseLost] if the lease is lost. If
 // the handler then returns without writing a response, its effect is [Ambiguous],
-// unless it passed [NoEffect] to [Run.Means]. If the handler panics, the outcome is
-// recorded as unknown and the panic propagates.
+// unless it passed [NoEffect] to [Run.Means], and the client gets an
+// outcome-unknown problem. If the handler panics, the outcome is recorded as
+// unknown and the panic propagates.
 //
 // Authentication and authorization must run before this middleware, so that a
 // caller who has lost access cannot obtain a replay. Compression middleware, if

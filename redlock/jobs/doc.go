@@ -11,8 +11,7 @@
 // Nothing here guarantees exactly one run. A host can crash partway through a job, a
 // paused host can continue after it has lost the lock, and a new leader does not
 // know what the previous one has done. To commit each period's effect at most
-// once, use the job and the period as an idempotency key, and complete it in the
-// job's transaction with
-// [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx]. See
-// docs/jobs.md in the repository.
+// once, use the job and the period as an idempotency key, and write in the
+// transaction of [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard].
+// See docs/jobs.md in the repository.
 package jobs
