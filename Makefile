@@ -31,7 +31,7 @@ help: ## List the targets
 test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
 	@go run ./test/runner -- $(ARGS)
 
-test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, the large models and earlier releases
+test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, drills, the browser, the large models and earlier releases
 	@go run ./test/runner -all -- $(ARGS)
 
 stress: ## Repeat the quick tests that were added or edited, beside busy loops: make stress BASE=…

@@ -15,8 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
-// situation is a case under "Requests with a key" in docs/http.md (rows 1–8, 12 and 20), or under
-// "Responses" in docs/stores.md (the others). Only this test numbers the rows.
+// A situation is a state of a key or its store, and the response that a request then gets.
 type situation struct {
 	row     int
 	name    string
