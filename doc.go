@@ -13,7 +13,7 @@
 //
 // To reject a write from a holder whose lock has expired, use
 // [github.com/quorumlock/quorumlock/fence]. Set redlock.Config.Fenced, and pass the token
-// from Lease.Fence to Row.Update or Table.Claim.
+// from Lease.Fence to Table.Claim.
 //
 // # Requests that must take effect once
 //
@@ -23,7 +23,7 @@
 // To create a Guard that commits your writes and their result in one PostgreSQL
 // transaction, use [github.com/quorumlock/quorumlock/idempotency/pgstore]. Start with
 // NewTxGuard. In guarded code, write through Tx, lock with Hold, and publish events with
-// AfterCommit.
+// AfterCommit. An event that must survive a crash needs an outbox table instead.
 //
 // To guard an HTTP handler, use [github.com/quorumlock/quorumlock/httpguard]. Pass the
 // Guard to Idempotent.

@@ -31,10 +31,10 @@ const (
 // Neither a client disconnect nor the deadline of an outer timeout middleware
 // cancels the handler's context. The context is canceled after the guard's
 // ExecTimeout, or with cause [idempotency.ErrLeaseLost] if the lease is lost. If
-// the handler then returns without writing a response, its effect is [Ambiguous],
-// unless it passed [NoEffect] to [Run.Means], and the client gets an
-// outcome-unknown problem. If the handler panics, the outcome is recorded as
-// unknown and the panic propagates.
+// the handler then returns without writing a response, a guard with a store sends
+// an outcome-unknown problem. The effect is [Ambiguous], unless the handler passed
+// [NoEffect] to [Run.Means]. If the handler panics, that guard records the outcome
+// as unknown, and the panic propagates.
 //
 // Authentication and authorization must run before this middleware, so that a
 // caller who has lost access cannot obtain a replay. Compression middleware, if

@@ -29,7 +29,8 @@ import (
 // rejects the duplicate write, by means of a unique key shared by both
 // attempts, a fencing token, or completing the record in the same transaction
 // (CompleteTx in package pgstore). Then, even if the verdict is wrong, the
-// second attempt is at worst rejected and finds the result of the first.
+// second attempt is at worst rejected and finds the result of the first. If the
+// resource cannot reject the write, return CannotTell until none can be in flight.
 //
 // If executing the operation twice is harmless, use [RunAgain].
 type Reconciler func(ctx context.Context, r Record) (Verdict, error)

@@ -31,9 +31,10 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout limits the wait for replies from a majority, and can be at most TTL/4. It
-	// should cover scheduling delays and 25 round trips. If zero, it is 500 ms for the
-	// default TTL, or 2.5 s with one node. A call whose context ends after that node has been
-	// silent for the shorter time wraps both the context's error and [ErrNoQuorum].
+	// should cover scheduling delays and 25 round trips. If zero, it scales with the TTL: it is
+	// 500 ms for the default TTL, or 2.5 s with one node. A call whose context ends after that
+	// node has been silent for the shorter time wraps both the context's error and
+	// [ErrNoQuorum].
 	NodeTimeout time.Duration
 
 	// MaxTTL is the longest TTL allowed, and about the length of a quarantine. All clients

@@ -34,6 +34,9 @@
 //	lease.KeepAlive()
 //	return writeReport(lease.Context()) // canceled if the lock is lost
 //
+// If the work can ignore its context, also check the error of Release, which is [ErrLost]
+// if the lock was lost meanwhile. Do makes that check itself.
+//
 // Behind pgstore's transactional guard, Do would release the lock before the commit. Use
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.Hold] there instead.
 //
@@ -46,9 +49,9 @@
 //     32 s, until its lost locks have expired. That includes its first use with a
 //     KeyPrefix. [Locker.Ready] waits until a quorum can vote.
 //
-// Setting neither selects a third mode, which Dial accepts but Open does not. It
-// quarantines a server that has just started or restarted, but can miss a flush, a
-// failover or a clock jump.
+// Setting neither selects the default mode, which Dial accepts but Open does not. It
+// quarantines a server that has just started or restarted, but can miss a flush, an
+// eviction, a failover or a clock jump.
 //
 // # Errors
 //
@@ -65,8 +68,10 @@
 // has code for common tasks. [Safety] lists the guarantees and their conditions. Above
 // all, no lock can stop a paused holder from writing late; see [Lease.Fence]. For
 // scheduled jobs and leaders, use package
-// [github.com/quorumlock/quorumlock/redlock/jobs].
+// [github.com/quorumlock/quorumlock/redlock/jobs]. [Migrating from redsync] lists the
+// equivalent calls, and explains how both libraries can share keys.
 //
+// [Migrating from redsync]: https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md
 // [Production]: https://github.com/quorumlock/quorumlock/blob/main/docs/production.md
 // [Operations]: https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md
 // [Recipes]: https://github.com/quorumlock/quorumlock/blob/main/docs/recipes.md

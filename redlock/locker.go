@@ -120,8 +120,9 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	return l, nil
 }
 
-// Dial is like [New] but takes addresses. Each element of urls is an address, a JSON
-// array of them, or a list separated by commas, semicolons or white space:
+// Dial returns a Locker on the nodes at urls. Like [New], it connects in the background,
+// and succeeds even if nodes are down. Each element of urls is an address, a JSON array
+// of them, or a list separated by commas, semicolons or white space:
 //
 //	host:port
 //	redis://user:password@host:port/db   (or valkey://)
@@ -139,9 +140,10 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 // host are the sentinels', and the options username and password are the master's. For
 // TLS, use rediss+sentinel:// or rediss+cluster://.
 //
-// TLS trusts the system's authorities. For other authorities, client certificates and
-// skip_verify=true, see
-// https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#private-certificate-authorities.
+// TLS trusts the system's authorities. For a private one, name its file in SSL_CERT_FILE,
+// which replaces the system's bundle for the whole process and has no effect on macOS or
+// Windows. The option skip_verify=true accepts any certificate, so an interceptor can read
+// the password and grant locks. For a client certificate, pass a TLSConfig to [Redis].
 //
 // In a list, host:port cannot follow a URL with credentials, TLS, a database, options or
 // a socket path. A # that starts a line or follows white space begins a comment, which

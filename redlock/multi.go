@@ -19,7 +19,7 @@ import (
 const MaxKeys = 50_000
 
 // Leases maps keys that were acquired together to their leases, which are renewed
-// automatically.
+// automatically. The keys do not include [Config.KeyPrefix].
 type Leases map[string]*Lease
 
 // Release releases all leases and joins the errors. It takes at most [Config.NodeTimeout]

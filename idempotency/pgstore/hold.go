@@ -26,16 +26,20 @@ import (
 // an HTTP client gets status 503. A later loss does not fail the operation. If the commit is not
 // confirmed, the locks stay for five more seconds in the background, because the server may still
 // be committing. A commit can therefore still outlast its lock. Only fencing closes these gaps
-// completely; see [github.com/quorumlock/quorumlock/fence.Table.Claim].
+// completely. Set redlock.Config.Fenced, and call
+// [github.com/quorumlock/quorumlock/fence.Table.Claim] before the first read:
 //
-// Hold takes no lock, and returns an error wrapping [idempotency.ErrInvalid], after these mistakes.
-// The last two also force a rollback, whatever the operation returns.
+//	err = fence.Table("fence").Claim(ctx, pgstore.Tx(ctx), "stock:42", leases["stock:42"].Fence())
+//
+// Hold takes no lock, and returns an error wrapping [idempotency.ErrInvalid], after these mistakes:
 //
 //   - ctx does not belong to a running operation of a transactional Guard.
 //   - The transaction already holds locks. Pass all keys in one call, so that callers cannot
 //     deadlock.
 //   - The isolation level is REPEATABLE READ or SERIALIZABLE, even if only by the database's
 //     default. The snapshot is then older than the lock, and can miss the last holder's writes.
+//
+// The last two also force a rollback, whatever the operation returns.
 func Hold[L any](ctx context.Context, locker multiLocker[L], keys ...string) (L, error) {
 	var leases, none L
 	if isNil(locker) {

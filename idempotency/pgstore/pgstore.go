@@ -29,8 +29,13 @@
 //		}
 //	}
 //
+// Use a 4xx such as 409 only for a final answer, like "sold out". With
+// redlock.Config.Strict, this handler responds with 503 until the first quarantine
+// of new servers has ended.
+//
 // A crash loses the function of AfterCommit. For an event that must be published,
-// insert a row into an outbox table through Tx, and let a worker send it.
+// insert a row into an outbox table through Tx, and let a worker send it; see
+// https://github.com/quorumlock/quorumlock/blob/main/docs/http.md#calls-to-other-systems.
 //
 // # Effects elsewhere
 //
