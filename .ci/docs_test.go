@@ -40,11 +40,22 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 	}
 }
 
+// read returns the text of a file, given its path from the repository's root.
+func read(t *testing.T, name string) string {
+	t.Helper()
+	return strings.Join(lines(t, "../"+name), "\n")
+}
+
+// findFunc returns the declaration of the named function in text, or "" if there is none.
+func findFunc(text, name string) string {
+	return regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(text)
+}
+
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
 	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md", "docs/stores.md", "examples/routers/README.md"} {
-		page += strings.Join(lines(t, "../"+name), "\n")
+		page += read(t, name)
 	}
 	for name, file := range map[string]string{
 		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
@@ -54,8 +65,8 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
 	} {
-		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
-		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
+		recipe := findFunc(page, name)
+		if recipe == "" || !strings.Contains(read(t, file), recipe) {
 			t.Errorf("%s in the manual differs from its copy in %s", name, file)
 		}
 	}
@@ -63,14 +74,13 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 
 // The compiler does not check the code in a comment, and examples that need a server do not run.
 func TestReferenceShowsTestedRecipes(t *testing.T) {
-	read := func(name string) string { return strings.Join(lines(t, "../"+name), "\n") }
 	for _, c := range []struct{ name, tested, shown string }{
 		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/doc.go"},
 		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/orders_example_test.go"},
 		{"sellHandler", "test/postgres/txrecipes_test.go", "idempotency/pgstore/pgstore.go"},
 	} {
-		recipe := regexp.MustCompile(`(?ms)^func ` + c.name + `\(.*?^}$`).FindString(read(c.tested))
-		shown := strings.ReplaceAll(read(c.shown), "\n//\t", "\n")
+		recipe := findFunc(read(t, c.tested), c.name)
+		shown := strings.ReplaceAll(read(t, c.shown), "\n//\t", "\n")
 		if recipe == "" || !strings.Contains(shown, recipe) {
 			t.Errorf("%s in %s differs from its copy in %s", c.name, c.shown, c.tested)
 		}
@@ -82,7 +92,7 @@ func TestManualUsesOnePrefixAndMode(t *testing.T) {
 	setsPrefix := regexp.MustCompile(`REDLOCK_PREFIX(=lock:\s|, value: "lock:")`)
 	command := regexp.MustCompile(`redlock,? exec,? (\S+?),? `)
 	for _, page := range []string{"docs/jobs.md", "docs/production.md"} {
-		for i, block := range strings.Split(strings.Join(lines(t, "../"+page), "\n"), "```") {
+		for i, block := range strings.Split(read(t, page), "```") {
 			if i%2 == 0 {
 				continue // prose
 			}
@@ -101,8 +111,8 @@ func TestManualUsesOnePrefixAndMode(t *testing.T) {
 
 func TestRecipesPageShowsTestedCode(t *testing.T) {
 	const page, file = "docs/recipes.md", "redlock/recipes_example_test.go"
-	_, tested, _ := strings.Cut(strings.Join(lines(t, "../"+file), "\n"), "\n)\n") // after the imports
-	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(strings.Join(lines(t, "../"+page), "\n"), -1) {
+	_, tested, _ := strings.Cut(read(t, file), "\n)\n") // after the imports
+	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(read(t, page), -1) {
 		if !strings.Contains(tested, block[1]) {
 			t.Errorf("this code in %s has no identical copy in %s:%s", page, file, block[1])
 		}
@@ -114,13 +124,12 @@ func TestRecipesPageShowsTestedCode(t *testing.T) {
 }
 
 func TestDatabasesPageShowsTestedCode(t *testing.T) {
-	read := func(name string) string { return strings.Join(lines(t, "../"+name), "\n") }
 	var tested string
 	for _, file := range []string{"gorm.go", "sqlc.go", "sqlx.go", "repository.go", "handler.go", "handler_test.go"} {
-		tested += read("examples/databases/" + file)
+		tested += read(t, "examples/databases/"+file)
 	}
 	for page, start := range map[string]string{"examples/databases/README.md": `(func|type) `, "README.md": `func ordersHandler\(`} {
-		shown := regexp.MustCompile(`(?ms)^`+start+`.*?^}$`).FindAllString(read(page), -1)
+		shown := regexp.MustCompile(`(?ms)^`+start+`.*?^}$`).FindAllString(read(t, page), -1)
 		if len(shown) == 0 {
 			t.Errorf("%s has no code that starts with %s", page, start)
 		}
