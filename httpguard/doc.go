@@ -28,8 +28,11 @@
 //
 // A status below 400 commits the writes, and any other status undoes them. After
 // a 5xx, a retry runs the handler again. Most 4xx responses are replayed; see
-// [EffectOf]. For HTML forms, which send no key, replace Required with
-// [IdempotentConfig.KeylessWindow].
+// [EffectOf]. Use one guard for all routes, because two on one pool can deadlock.
+//
+// For HTML forms, which send no key, replace Required with
+// [IdempotentConfig.KeylessWindow]. Do not do so on a route that sets a cookie, or
+// whose requests are repeated on purpose.
 //
 // The commit happens after the handler returns. In the handler, take locks with
 // pgstore.Hold instead of Locker.Do, and publish events through
@@ -39,10 +42,10 @@
 // # Routers and other middleware
 //
 // The middleware has the type func(http.Handler) http.Handler, and works with
-// net/http and compatible routers. For Echo and Gin, use the adapters in this
-// project's examples/routers. It needs the caller's identity, so authentication
-// and authorization must run first. Compression middleware, if used, must also
-// run first.
+// net/http and compatible routers. It needs the caller's identity, so
+// authentication and authorization must run first. Compression middleware, if
+// used, must also run first. For Echo and Gin, use the adapters in this project's
+// examples/routers.
 //
 // # Without a transaction
 //

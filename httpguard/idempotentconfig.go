@@ -14,8 +14,7 @@ import (
 // IdempotentConfig configures [Idempotent]. Most programs set three fields:
 //
 //   - Principal identifies the caller. It is the only field that must be set.
-//   - Required rejects requests without a key. For HTML forms, set KeylessWindow
-//     instead.
+//   - Required rejects requests without a key. For HTML forms, see KeylessWindow.
 //   - Wait lets a duplicate wait for the first response instead of getting 409.
 type IdempotentConfig struct {
 	// Principal returns the ID of the authenticated caller, typically from the

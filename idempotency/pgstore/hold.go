@@ -27,7 +27,8 @@ import (
 // confirmed, the locks stay for five more seconds in the background, because the server may still
 // be committing. A commit can therefore still outlast its lock. Only fencing closes these gaps
 // completely. Set redlock.Config.Fenced, and call
-// [github.com/quorumlock/quorumlock/fence.Table.Claim] before the first read:
+// [github.com/quorumlock/quorumlock/fence.Table.Claim] before the first read. If it returns an
+// error, the operation must fail:
 //
 //	err = fence.Table("fence").Claim(ctx, pgstore.Tx(ctx), "stock:42", leases["stock:42"].Fence())
 //

@@ -29,7 +29,7 @@
 //		}
 //	}
 //
-// Use a 4xx such as 409 only for a final answer, like "sold out". With
+// Use 409 only for a final answer, like "sold out". With
 // redlock.Config.Strict, this handler responds with 503 until the first quarantine
 // of new servers has ended.
 //
