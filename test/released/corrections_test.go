@@ -52,6 +52,7 @@ var corrections = map[string][]correction{
 		{"redlock/reconnect_server_test.go", "import (", `import ("` + library + `/internal/harness/poll"`, "the helper is in package poll"},
 	}),
 	"e7b91fc": telemetryCorrections,
+	"aaf0041": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

@@ -125,6 +125,7 @@ func testExecEnvironment(t *testing.T, r executable) {
 	if got, want := r.on(urls...).check(t, 0, "exec -durable -wait 1m -prefix p: job -- sh -c", show), "job 0 yes\n"; got != want {
 		t.Errorf("the command printed %q, want %q", got, want)
 	}
+	r.on(urls...).check(t, 0, "exec -durable -wait 1m -nodes env other -- true")
 	// The flag overrides REDLOCK_NODES, and accumulates.
 	line := fmt.Sprintf("exec -durable -wait 1m -fenced -nodes %s,%s -nodes %s job -- sh -c", urls[0], urls[1], absentNode(t))
 	var last int64
