@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // problemForError returns the problem for a request that was neither executed nor
@@ -33,6 +34,8 @@ func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempo
 		return replayUnavailableProblem(tombstone.Header.Get("Location"))
 	case errors.Is(err, idempotency.ErrInvalid):
 		return misconfiguredProblem()
+	case errors.Is(err, guardaccess.ErrNotReplicated):
+		return c.notStoredProblem()
 	}
 	return c.storeUnavailableProblem() // also reached if the client disconnected
 }

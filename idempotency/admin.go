@@ -8,7 +8,8 @@ type recordGetter interface {
 }
 
 // Lookup returns the record for k and, if its state is SUCCESS, the stored
-// result. It is intended for status endpoints and admin tools.
+// result. It is intended for status endpoints and admin tools. It does not wait
+// for a standby, so a failover can still lose the record.
 //
 // The error wraps [ErrNotFound] if there is no record, [ErrInvalid] if k is
 // invalid, [ErrStoreUnavailable] if the store call fails, or the context's

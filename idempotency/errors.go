@@ -34,7 +34,7 @@ var (
 	ErrLeaseLost = errors.New("idempotency: lease lost")
 
 	// ErrStoreUnavailable indicates that a store call failed or timed out. When
-	// [Guard.Do] fails with it, the operation was not executed. In
+	// [Guard.Do] fails with it, that call did not execute the operation. In
 	// [Info.StoreErr], it can also mean that the operation was executed but its
 	// outcome may not have been stored.
 	ErrStoreUnavailable = errors.New("idempotency: store unavailable")

@@ -213,6 +213,9 @@ type Info struct {
 //     if fn misuses Hold. The error wraps the Locker's reason, or [ErrInvalid].
 //   - If the commit may or may not have succeeded, the error wraps
 //     [ErrUnknown] and [Info.Ran] is true. A retry finds out.
+//   - If the commit needed a synchronous standby, a replay waits for it too. If
+//     that fails, the error wraps [ErrStoreUnavailable] or the context's error,
+//     although the earlier call may have taken effect.
 //   - While a call is running, others with its key get [ErrInProgress], even if
 //     their fingerprints differ.
 //   - It returns [ErrInvalid] if it is called with the context of another

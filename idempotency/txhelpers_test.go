@@ -24,6 +24,7 @@ type fakeDB struct {
 	claim           func(context.Context) (idempotency.Outcome, error) // if nil, every key is free
 	complete        func()                                             // runs before COMMIT is sent
 	commit          func(context.Context) error                        // runs as COMMIT
+	awaitStandby    func(context.Context) error                        // if set, every claim is a replay that calls it
 	rollbackErr     error
 	keepsSnapshot   bool
 	uninterruptible bool // as with pgx
@@ -84,6 +85,9 @@ func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ []byt
 		}
 	}
 	tx, err := db.Begin(ctx)
+	if db.awaitStandby != nil {
+		return fakeReplayTx{tx, db.awaitStandby}, idempotency.Claim{Outcome: idempotency.Replay}, err
+	}
 	return tx, idempotency.Claim{Outcome: idempotency.Created}, err
 }
 
@@ -150,6 +154,16 @@ func (tx *fakeTx) Interrupt() bool {
 	}
 	tx.end("rollback")
 	return true
+}
+
+type fakeReplayTx struct {
+	guardaccess.Tx
+	await func(context.Context) error
+}
+
+func (tx fakeReplayTx) AwaitStandby(ctx context.Context) error {
+	defer tx.Rollback(ctx)
+	return tx.await(ctx)
 }
 
 // operate runs fn as an operation of g.

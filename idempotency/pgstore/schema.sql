@@ -24,7 +24,7 @@ DECLARE
 				lease_until timestamptz NOT NULL, -- lease expiry, end of the retry delay if UNKNOWN, or completion time if SUCCESS
 				attempt     bigint      NOT NULL,
 				started_at  timestamptz NOT NULL,
-				taken_over  text,                 -- state before the last takeover, cleared on completion
+				taken_over  text,                 -- state before the last takeover, or if SUCCESS, a mark that replays wait for a standby
 				holder      text        NOT NULL,
 				reason      text        NOT NULL,
 				response    bytea,

@@ -30,15 +30,24 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 		return nil, idempotency.Claim{}, err
 	}
 	claim, err := s.claimIn(ctx, tx, r, tombstone, overtime)
+	if claim.Outcome == idempotency.Replay && claim.marked {
+		return &replayTx{operationTx: operationTx{driverTx: tx}, lock: s.stmts.lockForReplay, key: r.Key.String()}, claim.Claim, nil
+	}
 	if err != nil || claim.Outcome != idempotency.Created {
 		tx.rollback(ctx)
-		return nil, claim, addRemedy(err)
+		return nil, claim.Claim, addRemedy(err)
 	}
-	return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim, nil
+	return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim.Claim, nil
+}
+
+// A txClaim is the result of claimIn.
+type txClaim struct {
+	idempotency.Claim
+	marked bool // the record has synchronousMark
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
-func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (idempotency.Claim, error) {
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (txClaim, error) {
 	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
 	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
 	statement, args := s.stmts.claim, record
@@ -46,7 +55,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		n, err := tx.exec(ctx, statement, args...)
 		raced := sqlState(err) == "40001" // the record changed after the snapshot was taken
 		if err != nil && !raced {
-			return idempotency.Claim{}, err
+			return txClaim{}, err
 		}
 		if n == 1 {
 			return firstAttempt(idempotency.Created), execLast(ctx, tx, setSavepoint)
@@ -64,14 +73,14 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		if !mayBeFree {
 			// Either a record is not yet committed, or it was just deleted or rolled back.
 			if err := tx.queryRow(ctx, []any{&mayBeFree}, s.stmts.tryLock, r.Key.String()); err != nil {
-				return idempotency.Claim{}, err
+				return txClaim{}, err
 			}
 		}
 		if !mayBeFree {
 			return firstAttempt(idempotency.InProgress), nil
 		}
 		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {
-			return idempotency.Claim{}, err
+			return txClaim{}, err
 		}
 		statement, args = s.stmts.claimExpired, append(record, micros(overtime()))
 	}
@@ -92,20 +101,20 @@ func retentionMargin(retention time.Duration) time.Duration {
 	return min(retention/100, time.Second)
 }
 
-// firstAttempt returns a Claim for a record that is not yet committed.
-func firstAttempt(outcome idempotency.Outcome) idempotency.Claim {
-	return idempotency.Claim{Outcome: outcome, Record: idempotency.Record{Attempt: 1}}
+// firstAttempt returns a claim for a record that is not yet committed.
+func firstAttempt(outcome idempotency.Outcome) txClaim {
+	return txClaim{Claim: idempotency.Claim{Outcome: outcome, Record: idempotency.Record{Attempt: 1}}}
 }
 
 // readDuplicate restarts tx and interprets the key's committed record. READ COMMITTED shows the
 // latest record, and cannot abort SERIALIZABLE operations.
-func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (idempotency.Claim, error) {
+func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (txClaim, error) {
 	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
-		return idempotency.Claim{}, err
+		return txClaim{}, err
 	}
 	got, now, err := s.read(ctx, tx, r.Key, overtime())
 	if err != nil {
-		return idempotency.Claim{}, err
+		return txClaim{}, err
 	}
 	stored := fingerprint.Print(got.fingerprint)
 	same := stored == r.Fingerprint || slices.Contains(r.Alternates, stored)
@@ -118,7 +127,7 @@ func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.
 			claim.Record.Reason = "the lease of a guard that is not transactional expired"
 		}
 	}
-	return claim, nil
+	return txClaim{Claim: claim, marked: got.takenOver.String == synchronousMark}, nil
 }
 
 // interruptedRetry is the delay suggested to a retry that finds an interrupted record. It equals

@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
@@ -25,14 +26,15 @@ func (t *operationTx) KeepsSnapshot(ctx context.Context) (bool, error) {
 }
 
 func (t *operationTx) Commit(ctx context.Context, response []byte, check func() error) error {
-	if err := t.complete(ctx, response); err != nil {
+	marked, err := t.complete(ctx, response)
+	if err != nil {
 		return t.fail(ctx, err)
 	}
 	if err := check(); err != nil {
 		t.rollback(ctx)
 		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
 	}
-	err := t.commit(ctx)
+	err = confirmCommit(ctx, t, marked)
 	if isCommitRefused(err) {
 		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
 	}
@@ -55,18 +57,23 @@ func (t *operationTx) Rollback(ctx context.Context) error {
 	return err
 }
 
-// complete stores the response. It also verifies that the transaction is still the one that the
-// guard began, because COMMIT succeeds even after the operation has executed ROLLBACK.
-func (t *operationTx) complete(ctx context.Context, response []byte) error {
-	if t.claim == nil {
+// complete stores the response, and reports whether the record got synchronousMark. It also verifies
+// that the transaction is still the one that the guard began, because COMMIT succeeds even after
+// the operation has executed ROLLBACK.
+func (t *operationTx) complete(ctx context.Context, response []byte) (marked bool, err error) {
+	r := t.claim
+	if r == nil {
 		_, err := t.exec(ctx, releaseSavepoint)
-		return err
+		return false, err
 	}
-	n, err := t.exec(ctx, t.finish, t.claim.Key.String(), string(t.claim.Owner), response, micros(t.claim.Retention))
-	if err == nil && n == 0 {
-		return guardaccess.ErrEnded
+	// A windowed request must not fail for lack of a standby: its retry could miss the window and
+	// run again.
+	keyed := !strings.HasPrefix(r.Key.Value, guardaccess.WindowedPrefix)
+	err = t.queryRow(ctx, []any{&marked}, t.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), keyed)
+	if errors.Is(err, sql.ErrNoRows) {
+		return false, guardaccess.ErrEnded
 	}
-	return err
+	return marked, err
 }
 
 // fail rolls back after err has prevented the commit, and returns the error to report.

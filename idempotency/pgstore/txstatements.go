@@ -65,7 +65,7 @@ func limitTo(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, tryLock, beginUnrecorded, finish, read, resolve, expired string
+	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, resolve, expired string
 }
 
 // buildTxStatements takes the table's qualified name, because an operation may change its
@@ -82,8 +82,9 @@ func buildTxStatements(table string, oid int64, execTimeout time.Duration) txSta
 		claimExpired:    in(txClaimSource, "{action}", replaceExpired),
 		tryLock:         "SELECT " + tryLock,
 		beginUnrecorded: timeouts + ";" + setSavepoint,
-		finish:          in(txFinishSource),
+		finish:          in(txFinishSource, "{synchronous}", isSynchronous, "{mark}", synchronousMark),
 		read:            in(txReadSource),
+		lockForReplay:   in(lockForReplay),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
 		expired:         in(expiredSource, "{unneeded}", pastOvertime),
 	}

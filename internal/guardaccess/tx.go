@@ -11,9 +11,10 @@ import (
 // of the same names in package idempotency. A context limits only the call that it is passed
 // to, not the transaction.
 type TxStore[ClaimRequest, Claim, Key, Record any] interface {
-	// Claim begins a transaction and claims a key in it. The Tx is nil, and the transaction
-	// has ended, unless the error is nil and the outcome is Created. A record that expired less
-	// than overtime() ago still counts, unless it has been deleted.
+	// Claim begins a transaction and claims a key in it. It returns that transaction if the
+	// outcome is Created, and a [ReplayTx] if it is a Replay of a record that a standby may lack.
+	// Otherwise the Tx is nil, and the transaction has ended. A record that expired less than
+	// overtime() ago still counts, unless it has been deleted.
 	//
 	// The new record's response is tombstone, so that the key stays used if the operation commits
 	// the transaction itself.
@@ -58,6 +59,16 @@ type Tx interface {
 	Interrupt() bool
 }
 
+// A ReplayTx is the open transaction of a duplicate whose record may exist only on the primary.
+// The Guard calls only AwaitStandby, and replays the record if that succeeds.
+type ReplayTx interface {
+	Tx
+
+	// AwaitStandby waits until the record is as safe from a failover as a new commit would be.
+	// It ends the transaction, even if it fails.
+	AwaitStandby(ctx context.Context) error
+}
+
 var (
 	// ErrReject asks the Guard to end with Tx.Reject. An idempotency.Func returns it, unwrapped,
 	// together with the result to store.
@@ -65,6 +76,9 @@ var (
 
 	// ErrRolledBack indicates that a transaction is known not to have committed.
 	ErrRolledBack = errors.New("the transaction was rolled back")
+
+	// ErrNotReplicated indicates that a duplicate found a result, but its wait for the standby failed.
+	ErrNotReplicated = errors.New("an earlier call has committed, but the synchronous standby did not confirm it")
 
 	// ErrEnded indicates that the operation ended the transaction, which may have committed.
 	ErrEnded = errors.New("the operation called Commit or Rollback, which only the guard may do")

@@ -216,6 +216,13 @@ func (s *shop) wantOrders(t *testing.T, key string, want int) {
 	}
 }
 
+// atCommit makes the commit of each order execute the given PL/pgSQL.
+func (s *shop) atCommit(t *testing.T, statements string) {
+	t.Helper()
+	must(t, execute(t, s.db, "CREATE FUNCTION at_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN "+statements+`; END $$;
+		CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION at_commit()`))
+}
+
 // awaitNoTransaction waits until the server has ended every transaction that wrote an order or
 // a record.
 func (s *shop) awaitNoTransaction(t *testing.T) {

@@ -41,11 +41,7 @@ func TestHoldOutlastsSlowCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
 				s.addStock(t)
-				run(t, "SET LOCAL search_path = "+s.schema+`;
-					CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS
-						$$ BEGIN RAISE NOTICE 'committing'; PERFORM pg_sleep(1); RETURN NULL; END $$;
-					CREATE CONSTRAINT TRIGGER delay AFTER INSERT ON orders INITIALLY DEFERRED
-						FOR EACH ROW WHEN (NEW.key = 'slow') EXECUTE FUNCTION delay()`)
+				s.atCommit(t, "IF NEW.key = 'slow' THEN RAISE NOTICE 'committing'; PERFORM pg_sleep(1); END IF; RETURN NULL")
 				m := startMasters(t, 20*time.Second)
 				rival := s.holdAndSell(t, m.locker(t))
 				p := newProxy(t, s.dsn)

@@ -21,6 +21,7 @@ import (
 type Server struct {
 	dir     string
 	process *proc.Process
+	launch  func(context.Context) (*proc.Process, error) // starts a process on the data directory
 }
 
 // Start initializes a database cluster, starts a server and waits until it
@@ -77,9 +78,26 @@ func (s *Server) start(ctx context.Context, readyMessage, program string, args .
 	if err := run(command(ctx, program, append(args, data)...)); err != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	s.process, err = launch(ctx, command(context.WithoutCancel(ctx), filepath.Join(filepath.Dir(program), "postgres"),
-		"-D", data, "-k", s.dir, "-c", "listen_addresses=", "-c", "shared_buffers=16MB", "-c", "max_connections=300"), readyMessage)
+	s.launch = func(ctx context.Context) (*proc.Process, error) {
+		return launch(ctx, command(context.WithoutCancel(ctx), filepath.Join(filepath.Dir(program), "postgres"),
+			"-D", data, "-k", s.dir, "-c", "listen_addresses=", "-c", "shared_buffers=16MB", "-c", "max_connections=300"), readyMessage)
+	}
+	s.process, err = s.launch(ctx)
 	return err
+}
+
+// Restart kills the server and its sessions, starts it again, and waits until it
+// has recovered.
+func (s *Server) Restart(ctx context.Context) error {
+	if err := s.process.Kill(); err != nil {
+		return err
+	}
+	process, err := s.launch(ctx)
+	if err != nil {
+		return err
+	}
+	s.process = process
+	return nil
 }
 
 // DSN returns a libpq connection string for database, suitable for pgx and

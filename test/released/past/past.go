@@ -24,6 +24,7 @@ type Release struct {
 	// for keys with unusual braces.
 	// Format 5 adds the records and the advisory lock of the transactional guard,
 	// and the records of requests without a key.
+	// Format 6 adds the mark of a record whose commit needed a synchronous standby.
 	Format int
 
 	// Modules lists the directories of the modules whose black-box tests must pass.
