@@ -101,9 +101,10 @@ func isEnded(err error) bool {
 	return errors.Is(err, guardaccess.ErrEnded)
 }
 
-// isCommitRefused reports whether an error from COMMIT is a serialization failure, a deadlock or
-// a violated constraint. Other errors, such as a shutdown, can follow a successful commit.
+// isCommitRefused reports whether an error from COMMIT is a serialization failure, a deadlock, a
+// violated constraint or an exception of a deferred trigger. Other errors, such as a shutdown, can
+// follow a successful commit.
 func isCommitRefused(err error) bool {
 	state := sqlState(err)
-	return state == "40001" || state == "40P01" || strings.HasPrefix(state, "23")
+	return state == "40001" || state == "40P01" || strings.HasPrefix(state, "23") || strings.HasPrefix(state, "P0")
 }

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -71,6 +72,27 @@ func TestHoldOutlastsSlowCommit(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHoldEndsOnceTriggerRefusesCommit(t *testing.T) {
+	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		s.atCommit(t, "RAISE EXCEPTION 'unbalanced' USING ERRCODE = NEW.key")
+		g, locker := s.guard(t, 1, pgstore.TxConfig{}), patientLocker(t)
+		_, _, err := g.Do(t.Context(), requestFor("raise_exception"), func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			_, err := pgstore.Hold(ctx, locker, "stock:42")
+			must(t, err)
+			return s.place(ctx, ex)
+		})
+		if err == nil || errors.Is(err, idempotency.ErrUnknown) {
+			t.Errorf("got error %v, want a rollback", err)
+		}
+		lease, err := locker.TryAcquire(t.Context(), "stock:42")
+		must(t, err)
+		must(t, lease.Release(t.Context()))
+
+		info, err := s.do(t, g, "out_of_memory") // a server can report this after it has committed
+		wantUnknownCommit(t, info, err)
+	})
 }
 
 func TestHoldAnswersEndedLeaseWith503(t *testing.T) {
