@@ -20,6 +20,12 @@ const minVersion = 5
 // client that ignores context deadlines. Call Check at startup; an application
 // may choose to tolerate some of the problems.
 //
+// Check also reports a user who may not run scripts or read hashes, and a server
+// without EVAL. It writes nothing, so it cannot verify the permission to write.
+// It cannot verify key patterns either, because it does not know the operations'
+// names. If the patterns exclude the key that it reads, Check passes, but the
+// server adds an entry to its ACL LOG.
+//
 // Check does not report the risk of losing writes in a failover, which exists
 // in every deployment with replicas.
 func (s *Store) Check(ctx context.Context) error {
@@ -40,7 +46,57 @@ func (s *Store) Check(ctx context.Context) error {
 		}
 		errs = append(errs, checkServerInfo(parseInfo(info.String())))
 	}
+	key := s.prefix + "redisstore.Check"
+	for _, master := range masters {
+		errs = append(errs, checkScripts(ctx, master, key), checkHashReads(ctx, master, key))
+	}
 	return errors.Join(errs...)
+}
+
+// checkScripts returns an error if master refuses the commands that run scripts.
+func checkScripts(ctx context.Context, master redis.UniversalClient, key string) error {
+	// Script.Run would not try EVAL if the key is denied.
+	err := getScript.Eval(ctx, master, []string{key}).Err()
+	if !isCommandRefused(err) || hasScripts(ctx, master) {
+		err = getScript.EvalSha(ctx, master, []string{key}).Err()
+	}
+	if isCommandRefused(err) {
+		return fmt.Errorf("redisstore: cannot run scripts: %w: allow EVAL and EVALSHA", redactedError{err})
+	}
+	return nil
+}
+
+// hasScripts reports whether the scripts of a request are loaded, so that it needs
+// no EVAL. SCRIPT EXISTS would need a further permission. Without a key, a loaded
+// script fails at its first read.
+func hasScripts(ctx context.Context, master redis.UniversalClient) bool {
+	for _, script := range []*redis.Script{claimScript, completeScript} {
+		if redis.HasErrorPrefix(script.EvalSha(ctx, master, nil).Err(), "NOSCRIPT") {
+			return false
+		}
+	}
+	return true
+}
+
+// checkHashReads returns an error if the user may not read hashes as the scripts do.
+func checkHashReads(ctx context.Context, master redis.UniversalClient, key string) error {
+	for _, err := range []error{master.HGetAll(ctx, key).Err(), master.HMGet(ctx, key, "st").Err()} {
+		if isCommandDenied(err) {
+			return fmt.Errorf("redisstore: cannot read records: %w: add +@hash to the user's ACL", err)
+		}
+	}
+	return nil
+}
+
+// isCommandRefused reports whether the server denies a command, or does not have it.
+func isCommandRefused(err error) bool {
+	return isCommandDenied(err) || redis.HasErrorPrefix(err, "unknown command")
+}
+
+// isCommandDenied reports whether an ACL denies a command, as opposed to its key.
+// The server checks the command first.
+func isCommandDenied(err error) bool {
+	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run the")
 }
 
 // checkClientTimeouts returns an error if client is known to ignore context

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -81,5 +82,43 @@ func TestCheckQueriesServer(t *testing.T) {
 		if err := server.Close(); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestCheckReportsRefusedCommands(t *testing.T) {
+	const user = "--user shop on >secret +@all "
+	for _, c := range []struct {
+		args   string
+		loaded []*redis.Script
+		want   string
+	}{
+		{args: "~idem:*"},
+		{args: "~idem:orders:*"},
+		{args: "~idem:* -@scripting", want: "cannot run scripts"},
+		{args: "~idem:orders:* -eval", want: "'eval'"},
+		{args: "~idem:orders:* -evalsha", want: "'evalsha'"},
+		{args: "~idem:* -hgetall", want: "'hgetall'"},
+		{args: "~idem:orders:* -hmget", want: "'hmget'"},
+		{args: "~idem:* --rename-command EVAL hidden", want: "unknown command"},
+		{args: "~idem:* -eval", loaded: []*redis.Script{getScript, claimScript}, want: "'eval'"},
+		{args: "~idem:* -eval", loaded: []*redis.Script{claimScript, completeScript}},
+	} {
+		t.Run(c.args, func(t *testing.T) {
+			server := redisproc.StartForTest(t, redisproc.Options{Args: strings.Fields("--appendonly yes " + user + c.args)})
+			client := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "shop", Password: "secret", ContextTimeoutEnabled: true})
+			defer client.Close()
+			for _, script := range c.loaded {
+				if err := script.Load(t.Context(), client).Err(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			err := New(client, Config{}).Check(t.Context())
+			if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("got error %v, want %q", err, c.want)
+			}
+			if changes := parseInfo(client.Info(t.Context(), "persistence").Val())["rdb_changes_since_last_save"]; changes != "0" {
+				t.Errorf("Check made %q changes, want 0", changes)
+			}
+		})
 	}
 }
