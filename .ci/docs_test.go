@@ -64,6 +64,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
+		"mount": "test/postgres/txrecipes_test.go",
 	} {
 		recipe := findFunc(page, name)
 		if recipe == "" || !strings.Contains(read(t, file), recipe) {

@@ -48,6 +48,11 @@ const (
 //
 // # Routers and gRPC
 //
+// Wrap the middleware around [http.StripPrefix]. Inside it, the middleware sees
+// only the stripped path, so /shipments/7/cancel can get the response of
+// /orders/7/cancel. Moving the middleware renames its records, so a retry across
+// that deployment runs again.
+//
 // If the handler writes nothing, neither does the middleware, and later writes
 // reach the client. Such silence is stored as status 200, except behind Echo and
 // Gin. They write errors after the middleware has returned, so silence is

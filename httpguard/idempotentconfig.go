@@ -77,6 +77,9 @@ type IdempotentConfig struct {
 	// request runs at once. After an [Ambiguous] outcome or a crash, a guard with a
 	// store rejects identical requests for one window, and calls no Reconciler.
 	//
+	// With a transactional guard, the window starts just before the commit. It must
+	// outlast a wait for a standby and the functions of pgstore.AfterCommit.
+	//
 	// With a store, the window also replaces [idempotency.Config.Lease], so it
 	// must exceed the longest stall of the process or the store. Like any lease, it
 	// is not renewed after ExecTimeout. Instances recognize each other's requests

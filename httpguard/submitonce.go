@@ -75,6 +75,11 @@ func (d Decision) String() string {
 // takes longer can still be canceled after its duplicate was rejected. Deadlines,
 // and cancellations that have a cause, apply at once.
 //
+// Wrap the middleware around [http.StripPrefix]. Inside it, the middleware sees
+// only the stripped path, so it can reject /shipments/7/cancel as a duplicate of
+// /orders/7/cancel. Moving the middleware renames its locks, so a duplicate across
+// that deployment runs again.
+//
 // Middleware that reads the request body must run after SubmitOnce. A request
 // whose body was already consumed is rejected with status 500, with two
 // exceptions: a parsed URL-encoded form is reconstructed, and a body of unknown

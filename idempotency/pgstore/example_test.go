@@ -71,6 +71,8 @@ func ExampleNewTxGuard() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	db.SetMaxOpenConns(16) // enough for 15 workers
+	db.SetMaxIdleConns(16)
 	guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
 	if err != nil {
 		log.Fatal(err)

@@ -21,6 +21,9 @@ import (
 // The context limits only the wait, during which the operation occupies its connection. If the
 // keys cannot be acquired, Hold returns the Locker's error, and the transaction remains usable.
 //
+// Never call Guard.Do inside Locker.Do on a key that the same Guard's operations pass to Hold. The
+// lock's holder would wait for their connections, while they wait for its lock.
+//
 // If a lease ends before the commit begins, the Guard cancels the operation and rolls back.
 // [idempotency.Guard.Do] then returns an error that wraps the reason, such as redlock.ErrLost, and
 // an HTTP client gets status 503. A later loss does not fail the operation. If the commit is not

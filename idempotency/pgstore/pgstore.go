@@ -6,7 +6,7 @@
 // [Tx] or [TxPgx] returns. Pass the Guard to
 // [github.com/quorumlock/quorumlock/httpguard.Idempotent], or call
 // [idempotency.Guard.Do]. Each operation uses one connection, so limit the pool,
-// as with [sql.DB.SetMaxOpenConns].
+// as with [sql.DB.SetMaxOpenConns] and [sql.DB.SetMaxIdleConns].
 //
 // # Locks and events
 //

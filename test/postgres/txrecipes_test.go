@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -13,7 +14,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// sellHandler, chargeKey and enqueueReceipt are the recipes in docs/http.md.
+// mount, sellHandler, chargeKey and enqueueReceipt are the recipes in docs/http.md.
+
+func mount(mux *http.ServeMux, prefix string, protect func(http.Handler) http.Handler, router http.Handler) {
+	mux.Handle(prefix+"/", protect(http.StripPrefix(prefix, router)))
+}
 
 func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeWorker func(context.Context)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -58,5 +63,39 @@ func TestRecipesForOtherSystemsSurviveRollback(t *testing.T) {
 	}
 	if receipts := queryInt(t, db, "SELECT count(*) FROM outbox"); receipts != 2 || len(charges) != 2 {
 		t.Errorf("got %d receipts and %d charges, want 2 of each", receipts, len(charges))
+	}
+}
+
+func TestMountRecipeSeparatesRouters(t *testing.T) {
+	g := newShop(t, directDrivers[0]).guard(t, 1, pgstore.TxConfig{})
+	idempotent, err := httpguard.Idempotent(g, httpguard.IdempotentConfig{Principal: oneUser, KeylessWindow: time.Hour})
+	must(t, err)
+	once, err := httpguard.SubmitOnce(httpguard.Quorum(patientLocker(t)), httpguard.SubmitConfig{Principal: oneUser, Window: true, TTL: 30 * time.Minute})
+	must(t, err)
+	for name, c := range map[string]struct {
+		protect func(http.Handler) http.Handler
+		key     []string
+	}{
+		"reused key":    {idempotent, []string{"k"}},
+		"KeylessWindow": {idempotent, nil},
+		"SubmitOnce":    {once, nil},
+	} {
+		mux := http.NewServeMux()
+		for _, prefix := range []string{"/orders", "/shipments"} {
+			runs, router := 0, http.NewServeMux()
+			router.HandleFunc("POST /{id}/cancel", func(w http.ResponseWriter, _ *http.Request) {
+				runs++
+				w.WriteHeader(http.StatusOK)
+			})
+			mount(mux, prefix, c.protect, router)
+			for range 2 {
+				r := httptest.NewRequest("POST", prefix+"/7/cancel", nil)
+				r.Header["Idempotency-Key"] = c.key
+				mux.ServeHTTP(httptest.NewRecorder(), r)
+			}
+			if runs != 1 {
+				t.Errorf("%s: the handler under %s ran %d times, want 1", name, prefix, runs)
+			}
+		}
 	}
 }
