@@ -20,7 +20,7 @@ const minVersion = 5
 // client that ignores context deadlines. Call Check at startup; an application
 // may choose to tolerate some of the problems.
 //
-// Check also reports a user who may not run scripts or read hashes, and a server
+// Check also reports a user who may not run scripts or read records, and a server
 // without EVAL. It writes nothing, so it cannot verify the permission to write.
 // It cannot verify key patterns either, because it does not know the operations'
 // names. If the patterns exclude the key that it reads, Check passes, but the
@@ -48,7 +48,10 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 	key := s.prefix + "redisstore.Check"
 	for _, master := range masters {
-		errs = append(errs, checkScripts(ctx, master, key), checkHashReads(ctx, master, key))
+		if err := errors.Join(checkScripts(ctx, master, key), checkReads(ctx, master, key)); err != nil {
+			errs = append(errs, err)
+			break // the other masters would repeat it
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -78,14 +81,15 @@ func hasScripts(ctx context.Context, master redis.UniversalClient) bool {
 	return true
 }
 
-// checkHashReads returns an error if the user may not read hashes as the scripts do.
-func checkHashReads(ctx context.Context, master redis.UniversalClient, key string) error {
-	for _, err := range []error{master.HGetAll(ctx, key).Err(), master.HMGet(ctx, key, "st").Err()} {
-		if isCommandDenied(err) {
-			return fmt.Errorf("redisstore: cannot read records: %w: add +@hash to the user's ACL", err)
+// checkReads returns an error if the user may not read records as the scripts do.
+func checkReads(ctx context.Context, master redis.UniversalClient, key string) error {
+	var errs []error
+	for _, cmd := range []redis.Cmder{master.HGetAll(ctx, key), master.HMGet(ctx, key, "st"), master.PTTL(ctx, key), master.Time(ctx)} {
+		if err := cmd.Err(); isCommandDenied(err) {
+			errs = append(errs, fmt.Errorf("redisstore: cannot read records: %w: add +%s to the user's ACL", err, cmd.Name()))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // isCommandRefused reports whether the server denies a command, or does not have it.

@@ -99,6 +99,8 @@ func TestCheckReportsRefusedCommands(t *testing.T) {
 		{args: "~idem:orders:* -evalsha", want: "'evalsha'"},
 		{args: "~idem:* -hgetall", want: "'hgetall'"},
 		{args: "~idem:orders:* -hmget", want: "'hmget'"},
+		{args: "~idem:* -pttl", want: "add +pttl"},
+		{args: "~idem:* -time", want: "add +time"},
 		{args: "~idem:* --rename-command EVAL hidden", want: "unknown command"},
 		{args: "~idem:* -eval", loaded: []*redis.Script{getScript, claimScript}, want: "'eval'"},
 		{args: "~idem:* -eval", loaded: []*redis.Script{claimScript, completeScript}},
