@@ -76,8 +76,9 @@ const (
 //     does after a panic or a timeout.
 //   - [Run.Means] with Final commits and stores any status.
 //   - If the commit fails or is not confirmed, the client receives status 503.
-//     It also does if a lease of pgstore.Hold ends before the commit, or if a
-//     replay's wait for a synchronous standby fails.
+//     It also does if a lease of pgstore.Hold ends before the commit.
+//   - A replay waits for a synchronous standby; see NewTxGuard. If that fails,
+//     the status is 503, unless the request is already waiting as a duplicate.
 //
 // The client receives a 500 that names the mistake if the handler writes no
 // response, exceeds MaxResponse, calls Commit or Rollback, misuses Hold, or

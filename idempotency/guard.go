@@ -15,8 +15,9 @@ import (
 //
 // It is safe for concurrent use and does not need to be closed. Its goroutines
 // outlive a method call only if a store call was canceled or timed out before
-// the store replied, or while a transactional Guard deletes expired records or
-// keeps locks after an unconfirmed commit; see [Guard.Wait].
+// the store replied, or while a transactional Guard deletes expired records,
+// keeps locks after an unconfirmed commit, or extends the record of a failed
+// replay; see [Guard.Wait].
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
 	txStore txStore      // nil unless the Guard is transactional
@@ -38,6 +39,7 @@ type guardState struct {
 	unknown unknownTracker // used only with Trace.Swept
 	expiry  expirySchedule // used only with txStore
 	turns   poolTurns      // used only with txStore
+	standby standbyWaits   // used only with txStore
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -24,10 +23,6 @@ type txCall struct {
 
 	ex *Execution     // of the latest claim
 	tx guardaccess.Tx // nil unless the outcome of the latest claim is Created
-
-	// needsStandby is set once a claim has found a record that a standby may lack. The claim's
-	// error cannot report that, because the driver may not return in time.
-	needsStandby atomic.Bool
 }
 
 // do implements [Guard.Do].

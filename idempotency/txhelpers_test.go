@@ -166,6 +166,8 @@ func (tx fakeReplayTx) AwaitStandby(ctx context.Context) error {
 	return tx.await(ctx)
 }
 
+func (fakeReplayTx) Retain(context.Context) error { return nil }
+
 // operate runs fn as an operation of g.
 func operate(ctx context.Context, g *idempotency.Guard, fn func(context.Context) error) error {
 	_, _, err := g.Do(ctx, asked, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {

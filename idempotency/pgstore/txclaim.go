@@ -31,7 +31,7 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 	}
 	claim, err := s.claimIn(ctx, tx, r, tombstone, overtime)
 	if claim.Outcome == idempotency.Replay && claim.marked {
-		return &replayTx{operationTx: operationTx{driverTx: tx}, lock: s.stmts.lockForReplay, key: r.Key.String()}, claim.Claim, nil
+		return &replayTx{operationTx: operationTx{driverTx: tx}, store: s, request: r}, claim.Claim, nil
 	}
 	if err != nil || claim.Outcome != idempotency.Created {
 		tx.rollback(ctx)

@@ -14,8 +14,9 @@ import (
 // An operationTx implements [guardaccess.Tx].
 type operationTx struct {
 	driverTx
-	claim  *idempotency.ClaimRequest // nil if there is no record
-	finish string                    // statement that completes the record
+	claim    *idempotency.ClaimRequest // nil if there is no record
+	finish   string                    // statement that completes the record
+	rejected bool                      // the operation's writes are undone
 }
 
 // KeepsSnapshot asks the server, because the level may be a default of the database or the role.
@@ -45,6 +46,7 @@ func (t *operationTx) Reject(ctx context.Context, response []byte, check func() 
 	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
 		return t.fail(ctx, err)
 	}
+	t.rejected = true
 	return t.Commit(ctx, response, check)
 }
 
@@ -66,10 +68,7 @@ func (t *operationTx) complete(ctx context.Context, response []byte) (marked boo
 		_, err := t.exec(ctx, releaseSavepoint)
 		return false, err
 	}
-	// A windowed request must not fail for lack of a standby: its retry could miss the window and
-	// run again.
-	keyed := !strings.HasPrefix(r.Key.Value, guardaccess.WindowedPrefix)
-	err = t.queryRow(ctx, []any{&marked}, t.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), keyed)
+	err = t.queryRow(ctx, []any{&marked}, t.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, guardaccess.ErrEnded
 	}

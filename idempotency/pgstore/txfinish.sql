@@ -12,7 +12,7 @@ SELECT $1, '', 'SUCCESS', '', now(), 1, now(), '', '', 'epoch'
 WHERE current_setting('quorumlock.owner', true) = $2
 ON CONFLICT (key) DO UPDATE SET
 	response    = $3::bytea,
-	taken_over  = CASE WHEN $5::boolean AND {synchronous} THEN '{mark}' END,
+	{setmark}
 	lease_until = clock_timestamp(),
 	expires_at  = greatest(r.expires_at, clock_timestamp() + $4::bigint * interval '1 microsecond')
-RETURNING taken_over IS NOT NULL
+RETURNING $5::boolean AND taken_over IS NOT NULL

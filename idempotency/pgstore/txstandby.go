@@ -3,6 +3,10 @@ package pgstore
 import (
 	"cmp"
 	"context"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // If a commit's wait for a synchronous standby is interrupted, its record becomes visible, although
@@ -16,27 +20,56 @@ const (
 	// column in a completed record.
 	synchronousMark = "SYNCHRONOUS"
 
+	// setMark is the assignment in txfinish.sql that marks a record.
+	setMark = "taken_over = CASE WHEN $5::boolean AND " + isSynchronous + " THEN '" + synchronousMark + "' END,"
+
 	// lockForReplay makes the commit wait for a standby, because a row lock is written to the log.
 	// Duplicates share the lock, so they do not wait for each other. It locks nothing if a new write
 	// would not wait either, as after an operator has given up the standby.
 	lockForReplay = "SELECT 1 FROM {table} WHERE key = $1 AND " + isSynchronous + " FOR KEY SHARE"
+
+	// retainMarked keeps a marked record for at least $2 more microseconds.
+	retainMarked = `UPDATE {table} SET expires_at = greatest(expires_at, clock_timestamp() + $2::bigint * interval '1 microsecond')
+WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
 )
+
+// wantsMark reports whether the record needs the mark if its commit will wait for a standby.
+//
+// A windowed request must not fail for lack of a standby, because its retry could miss the window
+// and run again. A rejection has no writes to lose, and has undone the operation's own choice of
+// synchronous_commit.
+func (t *operationTx) wantsMark() bool {
+	windowed := strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
+	return !windowed && !t.rejected
+}
 
 // A replayTx implements guardaccess.ReplayTx for a marked record.
 type replayTx struct {
 	operationTx
-	lock string // lockForReplay, with its table
-	key  string
+	store   *txStore
+	request idempotency.ClaimRequest
 }
+
+var _ guardaccess.ReplayTx = (*replayTx)(nil)
+
+func (t *replayTx) Rollback(ctx context.Context) error { return t.rollback(ctx) }
 
 // AwaitStandby makes a commit that follows the record in the log, which a standby receives in order.
 func (t *replayTx) AwaitStandby(ctx context.Context) error {
-	locked, err := t.exec(ctx, t.lock, t.key)
+	locked, err := t.exec(ctx, t.store.stmts.lockForReplay, t.request.Key.String())
 	if err != nil {
 		t.rollback(ctx)
 		return addRemedy(err)
 	}
 	return confirmCommit(ctx, t, locked > 0)
+}
+
+func (t *replayTx) Retain(ctx context.Context) error {
+	s := t.store
+	return s.transact(ctx, "SET LOCAL synchronous_commit = local;\n"+s.ownTimeouts, func(tx driverTx) error {
+		_, err := tx.exec(ctx, s.stmts.retainMarked, t.request.Key.String(), micros(t.request.Retention))
+		return err
+	})
 }
 
 // confirmCommit commits tx. If the commit needs a standby, it is unconfirmed once ctx is done. The

@@ -65,12 +65,17 @@ func limitTo(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, resolve, expired string
+	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, retainMarked, resolve, expired string
 }
 
 // buildTxStatements takes the table's qualified name, because an operation may change its
-// search_path. The OID separates the advisory locks of different tables.
-func buildTxStatements(table string, oid int64, execTimeout time.Duration) txStatements {
+// search_path. The OID separates the advisory locks of different tables. mayMark says whether the
+// role may update taken_over.
+func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.Duration) txStatements {
+	mark := ""
+	if mayMark {
+		mark = setMark
+	}
 	timeouts := limitTo(execTimeout)
 	tryLock := "pg_try_advisory_xact_lock(hashtextextended($1::text, " + strconv.FormatInt(oid, 10) + "))"
 	in := func(source string, more ...string) string {
@@ -82,9 +87,10 @@ func buildTxStatements(table string, oid int64, execTimeout time.Duration) txSta
 		claimExpired:    in(txClaimSource, "{action}", replaceExpired),
 		tryLock:         "SELECT " + tryLock,
 		beginUnrecorded: timeouts + ";" + setSavepoint,
-		finish:          in(txFinishSource, "{synchronous}", isSynchronous, "{mark}", synchronousMark),
+		finish:          in(txFinishSource, "{setmark}", mark),
 		read:            in(txReadSource),
 		lockForReplay:   in(lockForReplay),
+		retainMarked:    in(retainMarked),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
 		expired:         in(expiredSource, "{unneeded}", pastOvertime),
 	}

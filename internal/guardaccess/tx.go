@@ -60,13 +60,17 @@ type Tx interface {
 }
 
 // A ReplayTx is the open transaction of a duplicate whose record may exist only on the primary.
-// The Guard calls only AwaitStandby, and replays the record if that succeeds.
+// The Guard ends it with AwaitStandby or Rollback, and replays the record only if AwaitStandby succeeds.
 type ReplayTx interface {
 	Tx
 
 	// AwaitStandby waits until the record is as safe from a failover as a new commit would be.
 	// It ends the transaction, even if it fails.
 	AwaitStandby(ctx context.Context) error
+
+	// Retain restarts the record's retention, in a transaction of its own that needs no standby.
+	// It may be called at any time.
+	Retain(ctx context.Context) error
 }
 
 var (

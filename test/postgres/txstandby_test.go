@@ -110,6 +110,11 @@ func TestReplayWhileStandbyIsDown(t *testing.T) {
 			wantResponse(t, post(h, ""), 201, "")
 			s.wantOrders(t, "", 1)
 		})
+		t.Run("succeeds after a rejection", func(t *testing.T) {
+			h := protect(t, s.guard(t, 1, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, http.NotFound)
+			p.postAndCut(t, h, "rejected")
+			wantResponse(t, post(h, "rejected"), 404, "")
+		})
 		t.Run("succeeds with a store", func(t *testing.T) {
 			_, store := openStore(t, s.schema+".idempotency_record", "pgx", s.dsn)
 			h := protect(t, guard(t, store, idempotency.Config{}), httpguard.IdempotentConfig{}, http.NotFound)
@@ -134,6 +139,50 @@ func TestReplayWhileStandbyIsDown(t *testing.T) {
 	})
 }
 
+func TestReplaysDuringLongOutage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	p := startPrimary(t)
+	p.forEachShop(t, func(t *testing.T, s *shop) {
+		claimed := make(chan struct{}, 100)
+		g := s.guard(t, 3, pgstore.TxConfig{Trace: &idempotency.Trace{Called: func(e idempotency.CallEvent) {
+			if e.Step == "claim" && e.Err == nil {
+				claimed <- struct{}{}
+			}
+		}}})
+		h := protect(t, g, httpguard.IdempotentConfig{}, s.createOrder)
+		for range 3 { // the outage outlasts the retention
+			p.postAndCut(t, h, "k")
+			must(t, g.Wait(t.Context()))
+			must(t, execute(t, s.db, "UPDATE idempotency_record SET expires_at = expires_at - interval '20 hours'"))
+		}
+		s.wantOrders(t, "k", 1)
+		for len(claimed) > 0 {
+			<-claimed
+		}
+
+		waiting := p.postAndStall(t, h, "k", 1)
+		postponed := make(chan *httptest.ResponseRecorder, 1)
+		go func() { postponed <- post(h, "k") }()
+		poll.Equal(t, "postponed claims", 1, func() int { return len(claimed) })
+		_, _, err := g.Do(t.Context(), requestFor("local"), func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			must(t, txExec(ctx, "SET LOCAL synchronous_commit = local"))
+			return s.place(ctx, ex)
+		})
+		must(t, err)
+
+		// The record expires well after the second replay has arrived, while it is postponed.
+		must(t, execute(t, s.db, "UPDATE idempotency_record SET expires_at = clock_timestamp() FROM pg_sleep(1)"))
+		standby, err := p.Standby(patience(t))
+		must(t, err)
+		defer standby.Close()
+		wantResponse(t, <-waiting, 201, "")
+		wantResponse(t, <-postponed, 201, "")
+		s.wantOrders(t, "k", 1)
+	})
+}
+
 func TestReplayedOrderSurvivesFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -154,7 +203,7 @@ func TestReplayedOrderSurvivesFailover(t *testing.T) {
 		copied.wantOrders(t, "k", 0)
 
 		const duplicates = 12
-		retries := p.postAndStall(t, s.checkout(t, duplicates+1, pgstore.TxConfig{Isolation: sql.LevelSerializable}), "k", duplicates)
+		retries := p.postAndStall(t, s.checkout(t, 2*duplicates+1, pgstore.TxConfig{Isolation: sql.LevelSerializable}), "k", duplicates)
 		must(t, execute(t, copied.db, "ALTER SYSTEM SET primary_conninfo = '"+s.dsn+"'"))
 		must(t, standby.Restart(patience(t)))
 		for range duplicates {
@@ -240,5 +289,20 @@ func TestReplayWithoutStandbyLocksNothing(t *testing.T) {
 			return true
 		})
 		s.mustDo(t, g, "k")
+	})
+}
+
+func TestRoleThatCannotMarkRecordsStillPlacesOrders(t *testing.T) {
+	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		must(t, execute(t, s.db, s.store(t).Schema()+strings.ReplaceAll(`
+			CREATE ROLE shop LOGIN;
+			GRANT USAGE ON SCHEMA shop TO shop;
+			GRANT ALL ON orders, orders_id_seq TO shop;
+			GRANT SELECT, INSERT, DELETE, UPDATE (response, lease_until, expires_at) ON idempotency_record TO shop`, "shop", s.schema)))
+		s.dsn += " user=" + s.schema
+		g := s.guard(t, 1, pgstore.TxConfig{})
+		s.mustDo(t, g, "k")
+		s.mustDo(t, g, "k")
+		s.wantOrders(t, "k", 1)
 	})
 }
