@@ -1,106 +1,83 @@
 package idempotency
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"sync"
-	"sync/atomic"
+	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// standbyWaits limits the replays that wait for a standby to half of the turns. While the standby
-// is down, they would otherwise starve the operations that commit without it.
+// errStandbyStalled ends a surplus wait.
+var errStandbyStalled = errors.New("too many replays are waiting for the standby")
+
+// standbyWaits counts the replays that wait for a standby. Those beyond half of the turns are
+// surplus, and give up if the standby stalls. They would otherwise starve the operations that
+// commit without it.
 type standbyWaits struct {
-	mu    sync.Mutex // guards the fields below
-	n     int
-	ended chan struct{} // closed when a wait ends; nil unless a replay was turned away
+	mu      sync.Mutex // guards the fields below
+	n       int
+	stalled bool // a surplus wait has timed out, and the others have not been confirmed
 }
 
-// tryBegin begins a wait and returns nil, or returns a channel that is closed when another wait
-// ends. conns is the pool's current limit.
-func (w *standbyWaits) tryBegin(conns int) <-chan struct{} {
+// begin begins a wait, unless it is surplus and the standby has stalled. conns is the pool's
+// current limit. If begin succeeds, the caller must call end.
+func (w *standbyWaits) begin(conns int) (surplus bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if conns <= 0 || w.n < max(turnsFor(conns)/2, 1) {
-		w.n++
-		return nil
+	surplus = conns > 0 && w.n >= max(turnsFor(conns)/2, 1)
+	if surplus && w.stalled {
+		return true, errStandbyStalled
 	}
-	if w.ended == nil {
-		w.ended = make(chan struct{})
-	}
-	return w.ended
+	w.n++
+	return surplus, nil
 }
 
-func (w *standbyWaits) end() {
+// end ends a wait whose result is err.
+func (w *standbyWaits) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.n--
-	if w.ended != nil {
-		close(w.ended)
-		w.ended = nil
+	switch {
+	case err == nil, w.n == 0:
+		w.stalled = false
+	case errors.Is(err, errStandbyStalled):
+		w.stalled = true
 	}
 }
 
-// A standbyReplay follows a claim that may find a record that a standby lacks.
-type standbyReplay struct {
-	// tx is set once the claim has found such a record. The claim's result cannot report that,
-	// because the driver may not return in time.
-	tx atomic.Pointer[guardaccess.ReplayTx]
+// stallTimeout returns how long a commit may take before its server counts as stalled.
+func (g *Guard) stallTimeout() time.Duration { return min(time.Second, g.config.StoreTimeout/2) }
 
-	// postponed is set if the claim did not wait for the standby, and must be repeated after the
-	// channel is closed. Read it only after the claim has succeeded.
-	postponed <-chan struct{}
-}
-
-// awaitOrPostpone ends tx. It waits for the standby, unless too many replays already do.
-func (r *standbyReplay) awaitOrPostpone(ctx context.Context, g *Guard, tx guardaccess.ReplayTx) error {
-	r.tx.Store(&tx)
-	r.postponed = g.standby.tryBegin(g.txStore.MaxConns())
-	if r.postponed != nil {
-		return tx.Rollback(ctx)
+// awaitStandby ends tx, and returns nil if its record may be replayed.
+func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err error) {
+	surplus, err := g.standby.begin(g.txStore.MaxConns())
+	if err != nil {
+		tx.Rollback(ctx)
+		return err
 	}
-	defer g.standby.end()
-	return tx.AwaitStandby(ctx)
-}
-
-// repeatPostponed repeats a postponed claim until it is no longer postponed, or StoreTimeout has elapsed.
-func (c *txCall) repeatPostponed(ctx context.Context, r *standbyReplay) (Claim, error) {
-	config := &c.guard.config
-	timer := config.Clock.NewTimer(config.StoreTimeout)
-	defer timer.Stop()
-	for {
-		if err := c.awaitOtherReplay(ctx, r.postponed, timer); err != nil {
-			return Claim{}, storeCallError(c.caller, "claim", fmt.Errorf("wait for other replays: %w", err))
-		}
-		r.postponed = nil
-		claim, err := c.claimInTurn(ctx, r)
-		if err != nil || r.postponed == nil {
-			return claim, err
-		}
+	defer func() { g.standby.end(err) }()
+	if !surplus {
+		return tx.AwaitStandby(ctx)
 	}
-}
-
-func (c *txCall) awaitOtherReplay(ctx context.Context, ended <-chan struct{}, timeout clock.Timer) error {
-	select {
-	case <-timeout.C():
-		return context.DeadlineExceeded
-	case <-ended:
-	case <-ctx.Done():
-	case <-c.caller.Done():
+	limited, cancel := context.WithTimeoutCause(ctx, g.stallTimeout(), errStandbyStalled)
+	defer cancel()
+	err = tx.AwaitStandby(limited)
+	if err != nil && context.Cause(limited) == errStandbyStalled {
+		return errStandbyStalled
 	}
-	return cmp.Or(c.caller.Err(), ctx.Err())
+	return err
 }
 
-// retain keeps the record of a failed replay, in the background. The caller is told to retry, which
-// would execute the operation again if the outage outlasted the record.
-func (g *Guard) retain(ctx context.Context, tx guardaccess.ReplayTx) {
-	ctx = context.WithoutCancel(ctx)
-	g.runAfter(ctx, 0, func() {
-		ctx, cancel := context.WithTimeout(ctx, g.config.StoreTimeout)
+// retainRecord restarts the retention after a failed replay. The caller is told to retry, which
+// would execute the operation again if the outage outlasted the record. If the server stalls or
+// ctx is done, the store call continues in the background.
+func (g *Guard) retainRecord(ctx context.Context, tx guardaccess.ReplayTx) {
+	// Ignore the error, because the next failed replay tries again.
+	awaitWithTimeout(ctx, g, g.stallTimeout(), func(ctx context.Context) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.config.StoreTimeout)
 		defer cancel()
-		_ = tx.Retain(ctx) // the next failed replay tries again
+		return struct{}{}, tx.Retain(ctx)
 	})
 }

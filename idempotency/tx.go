@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
@@ -23,6 +24,10 @@ type txCall struct {
 
 	ex *Execution     // of the latest claim
 	tx guardaccess.Tx // nil unless the outcome of the latest claim is Created
+
+	// replay is set once a claim has found a record that a standby may lack. The claim's result
+	// cannot report that, because the driver may not return in time.
+	replay atomic.Pointer[guardaccess.ReplayTx]
 }
 
 // do implements [Guard.Do].

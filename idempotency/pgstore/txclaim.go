@@ -31,7 +31,8 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 	}
 	claim, err := s.claimIn(ctx, tx, r, tombstone, overtime)
 	if claim.Outcome == idempotency.Replay && claim.marked {
-		return &replayTx{operationTx: operationTx{driverTx: tx}, store: s, request: r}, claim.Claim, nil
+		replay, err := s.beginReplay(ctx, tx, r)
+		return replay, claim.Claim, err
 	}
 	if err != nil || claim.Outcome != idempotency.Created {
 		tx.rollback(ctx)

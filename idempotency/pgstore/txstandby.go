@@ -50,18 +50,21 @@ type replayTx struct {
 	request idempotency.ClaimRequest
 }
 
-var _ guardaccess.ReplayTx = (*replayTx)(nil)
+// beginReplay locks a marked record in tx. If the replay need not wait, it ends tx and returns nil.
+func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (guardaccess.ReplayTx, error) {
+	locked, err := tx.exec(ctx, s.stmts.lockForReplay, r.Key.String())
+	if err != nil || locked == 0 {
+		tx.rollback(ctx)
+		return nil, addRemedy(err)
+	}
+	return &replayTx{operationTx: operationTx{driverTx: tx}, store: s, request: r}, nil
+}
 
 func (t *replayTx) Rollback(ctx context.Context) error { return t.rollback(ctx) }
 
 // AwaitStandby makes a commit that follows the record in the log, which a standby receives in order.
 func (t *replayTx) AwaitStandby(ctx context.Context) error {
-	locked, err := t.exec(ctx, t.store.stmts.lockForReplay, t.request.Key.String())
-	if err != nil {
-		t.rollback(ctx)
-		return addRemedy(err)
-	}
-	return confirmCommit(ctx, t, locked > 0)
+	return confirmCommit(ctx, t, true)
 }
 
 func (t *replayTx) Retain(ctx context.Context) error {

@@ -145,12 +145,8 @@ func TestReplaysDuringLongOutage(t *testing.T) {
 	}
 	p := startPrimary(t)
 	p.forEachShop(t, func(t *testing.T, s *shop) {
-		claimed := make(chan struct{}, 100)
-		g := s.guard(t, 3, pgstore.TxConfig{Trace: &idempotency.Trace{Called: func(e idempotency.CallEvent) {
-			if e.Step == "claim" && e.Err == nil {
-				claimed <- struct{}{}
-			}
-		}}})
+		pool := s.pool(t, 2)
+		g := s.guardOn(t, pool, pgstore.TxConfig{})
 		h := protect(t, g, httpguard.IdempotentConfig{}, s.createOrder)
 		for range 3 { // the outage outlasts the retention
 			p.postAndCut(t, h, "k")
@@ -158,28 +154,16 @@ func TestReplaysDuringLongOutage(t *testing.T) {
 			must(t, execute(t, s.db, "UPDATE idempotency_record SET expires_at = expires_at - interval '20 hours'"))
 		}
 		s.wantOrders(t, "k", 1)
-		for len(claimed) > 0 {
-			<-claimed
-		}
 
 		waiting := p.postAndStall(t, h, "k", 1)
-		postponed := make(chan *httptest.ResponseRecorder, 1)
-		go func() { postponed <- post(h, "k") }()
-		poll.Equal(t, "postponed claims", 1, func() int { return len(claimed) })
-		_, _, err := g.Do(t.Context(), requestFor("local"), func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-			must(t, txExec(ctx, "SET LOCAL synchronous_commit = local"))
-			return s.place(ctx, ex)
-		})
-		must(t, err)
-
-		// The record expires well after the second replay has arrived, while it is postponed.
-		must(t, execute(t, s.db, "UPDATE idempotency_record SET expires_at = clock_timestamp() FROM pg_sleep(1)"))
-		standby, err := p.Standby(patience(t))
-		must(t, err)
-		defer standby.Close()
-		wantResponse(t, <-waiting, 201, "")
-		wantResponse(t, <-postponed, 201, "")
-		s.wantOrders(t, "k", 1)
+		for range 2 { // the first finds that the standby has stalled
+			wantResponse(t, post(h, "k"), 503, "may have been processed")
+		}
+		must(t, pool.exec(t.Context(), "SET synchronous_commit = local")) // on the only free connection
+		wantResponse(t, post(h, "k"), 201, "")
+		wantResponse(t, post(h, "local"), 201, "")
+		p.cutCommits(t)
+		wantResponse(t, <-waiting, 503, "may have been processed")
 	})
 }
 
