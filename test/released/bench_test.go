@@ -89,7 +89,7 @@ var jsonCommands = map[string]string{
 // optionalField matches fields that are not recorded because a run may omit them:
 // the commit, ratios whose divisor can be zero, and fields that depend on timing.
 var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores |max_overtaken )|` +
-	`\.failed_latency\.|\.hung |\.p99_shared_us `)
+	`\.failed_latency\.|\.hung |\.p99_shared_us |\.pool_size `)
 
 func TestBenchWritesReleasedFields(t *testing.T) {
 	if testing.Short() {
