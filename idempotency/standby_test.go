@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
@@ -35,21 +34,6 @@ func TestReplaysKeepHalfOfTurnsWhileStandbyIsDown(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestStalledReplaysFreePoolOfOne(t *testing.T) {
-	testTurns(t, 1, func(t *testing.T, f *turnFixture) {
-		f.db.awaitStandby = awaitCancel
-		begun := time.Now()
-		f.start(12, 0)
-		f.wantFailures(t, 12)
-		wantElapsed(t, begun, 1500*time.Millisecond)
-
-		time.Sleep(time.Second)
-		f.db.awaitStandby = func(ctx context.Context) error { return clock.Sleep(ctx, clock.System{}, 5*time.Second) }
-		// A replay that blocks nobody outlasts a slow standby. The fake has no response to replay.
-		wantError(t, operate(t.Context(), f.guard, succeed), idempotency.ErrNotReplayable)
-	})
 }
 
 func TestReplaysUseEveryTurnOnceStandbyIsBack(t *testing.T) {

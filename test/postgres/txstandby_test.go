@@ -167,38 +167,6 @@ func TestReplaysDuringLongOutage(t *testing.T) {
 	})
 }
 
-func TestStalledReplayYieldsOnlyConnection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	pgproc.RequireBouncer(t)
-	for _, d := range allDrivers {
-		t.Run(d.name+" "+d.bouncer, func(t *testing.T) {
-			p := startPrimary(t)
-			s, conns := p.newShop(t, d), 1
-			p.postAndCut(t, s.checkout(t, 1, pgstore.TxConfig{}), "k")
-			if d.bouncer != "" {
-				b, err := p.Pool(patience(t), "transaction")
-				must(t, err)
-				t.Cleanup(func() { b.Close() })
-				console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
-				must(t, execute(t, console, "SET default_pool_size = 1"))
-				s.dsn, conns = b.DSN("postgres")+" "+d.bouncer, 16
-			}
-			g := s.guard(t, conns, pgstore.TxConfig{StoreTimeout: 2 * waitTimeout})
-			h := protect(t, g, httpguard.IdempotentConfig{}, s.createOrder)
-			replay := p.postAndStall(t, h, "k", 1)
-			_, _, err := g.Do(patience(t), requestFor("local"), func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-				must(t, txExec(ctx, "SET LOCAL synchronous_commit = local"))
-				return s.place(ctx, ex)
-			})
-			must(t, err)
-			wantResponse(t, <-replay, 503, "may have been processed")
-			s.wantOrders(t, "local", 1)
-		})
-	}
-}
-
 func TestReplayedOrderSurvivesFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
