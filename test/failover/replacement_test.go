@@ -264,3 +264,14 @@ func TestMembersAreNotNeededToRecognizeTheirMaster(t *testing.T) {
 	must(t, connect(t, master).ClientKillByFilter(op.ctx, "type", "normal").Err())
 	op.checkRecovery()
 }
+
+func TestLoneSurvivorIsRejectedUntilRestart(t *testing.T) {
+	op, c := startOperation(t, redisproc.ClusterOptions{Shards: 1, Replicas: 2, NodeTimeout: never})
+	n := fromURL(t, c.url())
+	lockOnce(op.ctx, t, newLocker(t, strictConfig(), n))
+	must(t, op.members[0].Kill())
+	must(t, op.members[1].Kill())
+	op.promote(op.members[2], "takeover")
+	checkRefused(op.ctx, t, strictConfig(), n, "another cluster", "the only one left", "have stopped, restart this process")
+	lockOnce(op.ctx, t, newLocker(t, strictConfig(), fromURL(t, c.url())))
+}

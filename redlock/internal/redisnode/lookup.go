@@ -229,6 +229,9 @@ func (d *directory) lookUp(ctx context.Context, n *redisNode, limit time.Duratio
 					renewed = a
 				}
 				a.err = errOtherCluster
+				if shared == len(a.members) {
+					a.err = errFewMembers
+				}
 			}
 			if a.err == nil {
 				return a.master, nil

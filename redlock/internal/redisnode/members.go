@@ -2,12 +2,18 @@ package redisnode
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 )
 
 var errOtherCluster = errors.New("server belongs to another cluster: check the configuration for outdated addresses; " +
 	"if the cluster was recreated, stop its old servers and restart this process")
+
+// errFewMembers is for a server that lists only known members, but too few of them. It
+// stays rejected, because a replaced master that is cut off looks the same.
+var errFewMembers = fmt.Errorf("%w; this server may also be the only one left of its cluster: "+
+	"if the other members have stopped, restart this process", errOtherCluster)
 
 // A memberList maps the addresses of a cluster's members to their node IDs.
 type memberList map[string]string
