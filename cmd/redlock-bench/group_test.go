@@ -104,7 +104,12 @@ func TestCommandsWorkOnCluster(t *testing.T) {
 	}
 	// testGroup also checks that these runs leave no keys.
 	shards := "redis+cluster://:" + groupPassword + "@" + seed.Addr() + "?shards=3"
-	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-strict", "-fenced", "-fair", "-ttl", "2s", "-n", "8", "-c", "2")
+	text := checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-strict", "-fenced", "-fair", "-ttl", "2s", "-n", "8", "-c", "2")
+	for warning, want := range map[string]int{"the whole cluster stops": 1, "avoid a failover": 1, "no lock can be acquired": 0, "MaxTTL": 0} {
+		if got := strings.Count(text, warning); got != want {
+			t.Errorf("got %q %d times, want %d: %s", warning, got, want, text)
+		}
+	}
 	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-best-effort", "-fair", "-n", "8", "-c", "2")
 	testGroup(t, "redis+cluster://:"+groupPassword+"@"+seed.Addr(), "Cluster master with 0 replicas", master, g.Members()...)
 	checkProcess(t, cli.ExitProblems, "use a redis+cluster:// URL with shards=3", "init", "-nodes", "redis://:"+groupPassword+"@"+seed.Addr())

@@ -31,6 +31,9 @@ func TestCommandsAllowUnidentifiedNodes(t *testing.T) {
 		if !strings.Contains(text, `"allow_unidentified": true`) || !strings.Contains(text, ", unidentified nodes allowed") {
 			t.Errorf("%s does not report the flag: %s", test.line, text)
 		}
+		if !strings.Contains(text, "may go undetected") {
+			t.Errorf("%s does not warn of restarts: %s", test.line, text)
+		}
 	}
 	compare := strings.Fields("compare -modes uncontended -with quorumlock -c 1 -reps 1 -d 500ms -json - -nodes " + urls[0])
 	if text := bench.Check(t, cli.ExitFailure, "-allow-unidentified", compare...); strings.Contains(text, "-best-effort") {

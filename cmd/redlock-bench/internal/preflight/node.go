@@ -25,12 +25,11 @@ type node struct {
 	denied    []string // the commands of the plan that the ACL denies
 }
 
-// newNode returns node i of report. It omits the findings about permissions, because one
-// list of grants replaces them.
+// newNode returns node i of report.
 func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i int) node {
 	n := node{Node: listed, state: state, audit: report.Nodes[i]}
 	for _, f := range report.Findings {
-		if f.Node != n.audit.Node || f.Severity == redlock.Note || strings.Contains(f.Text, setUser) {
+		if f.Node != n.audit.Node || f.Severity == redlock.Note || isReplacedByGrants(f) {
 			continue
 		}
 		switch {
@@ -41,6 +40,13 @@ func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i
 		}
 	}
 	return n
+}
+
+// isReplacedByGrants reports whether f is about a permission that the benchmark's one list
+// of grants has. That list omits INFO and TIME if a node can vote without them.
+func isReplacedByGrants(f redlock.Finding) bool {
+	optional := f.Severity == redlock.Warning && (strings.HasSuffix(f.Text, " +info") || strings.HasSuffix(f.Text, " +time"))
+	return strings.Contains(f.Text, setUser) && !optional
 }
 
 // isExcluded reports whether the audit has found a reason, other than a quarantine, why n
@@ -112,27 +118,4 @@ func (p Plan) findWarnings(n node) (faults []error) {
 		faults = append(faults, p.reword(text))
 	}
 	return faults
-}
-
-// flagNames replaces the library's settings with the commands' flags.
-var flagNames = strings.NewReplacer(
-	"set Config.BestEffort (-best-effort)", "pass -best-effort",
-	"set Config.AllowUnidentified (-allow-unidentified in the commands)", "pass -allow-unidentified",
-	", or a cluster client with Open or FromShards", "",
-	"raise NodeTimeout, up to a quarter of the TTL, or move the node closer", "run closer to the node or, except in compare, raise -ttl, which raises that timeout up to 1s",
-	"Config.Strict", "-strict",
-	"Config.Fenced", "-fenced",
-	"Config.AllowUnidentified", "-allow-unidentified",
-	"Config.DurableNodes", "-durable",
-	"unset DurableNodes", "omit -durable",
-	"unset Strict", "omit -strict",
-)
-
-// reword adapts a finding of the audit to the user of a benchmark.
-func (p Plan) reword(finding string) error {
-	text := flagNames.Replace(finding)
-	if p.Comparison {
-		text = strings.NewReplacer("pass -best-effort", "use run -best-effort", "set -strict on all clients", "use run -strict", "-strict", "run -strict").Replace(text)
-	}
-	return errors.New(text)
 }

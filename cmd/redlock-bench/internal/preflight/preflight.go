@@ -64,7 +64,22 @@ func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
 	if ctx.Err() != nil {
 		return Result{}, interruption(ctx)
 	}
-	return p.judge(nodes)
+	result, err := p.judge(nodes)
+	if err == nil && p.Nodes.Kind == cli.KindRemote {
+		result.Warnings = append(result.Warnings, p.findSetWarnings(report)...)
+	}
+	return result, err
+}
+
+// findSetWarnings returns the warnings about the nodes as a whole. A missing quorum is not
+// among them: the benchmark waits for it, or stops.
+func (p Plan) findSetWarnings(report *redlock.Report) (warnings []string) {
+	for _, f := range report.Findings {
+		if f.Node == "" && f.Severity == redlock.Warning {
+			warnings = append(warnings, p.reword(f.Text).Error())
+		}
+	}
+	return warnings
 }
 
 // auditTries is how often a node that has answered before may miss the audit's short timeout.
