@@ -117,7 +117,7 @@ func (d diagnosis) writeReplication(out io.Writer) {
 			text += fmt.Sprintf("; accepts writes for up to %v in a partition", wholeSeconds(f.IsolationS))
 		case f.NeedsReplicas:
 			text += "; rejects writes without its replicas"
-		case !f.Cluster:
+		case !f.Cluster, f.ClusterShards == 1 && f.ClusterNodes > 1:
 			text += "; keeps accepting writes in a partition"
 		}
 		fmt.Fprintf(out, "%s  %s: %s\n", heading, n.Node, text)

@@ -100,6 +100,7 @@ func TestDoctorTTLLeavesMarginWhenStrict(t *testing.T) {
 func TestDoctorDescribesReplication(t *testing.T) {
 	for want, facts := range map[string]node.Facts{
 		"Sentinel master with 2 replicas; keeps accepting writes in a partition":     {Discovery: "sentinel", Replicas: 2},
+		"Cluster master with 1 replica; keeps accepting writes in a partition":       {Discovery: "cluster", Cluster: true, Replicas: 1, ClusterShards: 1, ClusterNodes: 2},
 		"Cluster master with 1 replica; accepts writes for up to 15s in a partition": {Discovery: "cluster", Cluster: true, Replicas: 1, IsolationS: 15},
 		"1 replica; rejects writes without its replicas":                             {Replicas: 1, NeedsReplicas: true},
 	} {

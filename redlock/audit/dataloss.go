@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // checkIdentity adds a warning for a node whose restarts or failovers go undetected.
@@ -51,6 +52,7 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 		return
 	}
 	const noReplicas = "use three independent masters without replicas" + rediserr.SeeMoving
+	timesOut := redisfacts.StopsInMinority(f)
 	strictFix := "set Config.Strict on all clients"
 	if protocol.IsOutdated(f.RedisVersion) {
 		strictFix = "make sure that no replica is promoted, or move to Redis 6.2.7 or later and set Config.Strict" + rediserr.SeeMoving
@@ -63,34 +65,49 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 			strictFix = "make sure that an old master stops accepting writes, or " + noReplicas
 		}
 		add(Warning, "does not report whether it has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
-	case f.Discovery == "" && f.Replicas == 0:
+	case f.Discovery == "" && f.Replicas == 0, isOnlyMember(f):
 		return // no replica can replace it
 	case !r.Strict && f.Discovery != "":
 		add(Warning, "fails over to replicas, so two clients could hold the same lock: %s", strictFix)
 	case !r.Strict:
 		add(Warning, "has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
-	case f.Server == "keydb" && !f.Cluster:
+	case f.Server == "keydb" && !timesOut:
 		add(Warning, "runs KeyDB, whose scripts ignore min-replicas-to-write, so a failover during a partition could give a lock two holders: %s", noReplicas)
+	case f.ClusterShards == 1 && !f.NeedsReplicas:
+		add(Warning, "is the master of its cluster's only shard, so it keeps accepting writes in a partition, and a takeover could give a lock two holders: "+
+			"run two replicas, and set min-replicas-to-write 1 on all members (%s); or %s", oneReplicaCost, noReplicas)
 	case !f.Cluster && !f.NeedsReplicas:
 		add(Warning, "keeps accepting writes if a partition separates it from its replicas, so a failover could give a lock two holders: "+
 			"set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", noReplicas)
 	case isolation == 0:
 		add(Warning, "does not report %s, so the audit cannot tell how long it accepts writes in a partition: "+
 			"make sure that the setting is at most %v; the audit checks it only where CONFIG GET is allowed",
-			isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-redisfacts.ReplicaCheckDelay))
+			isolationSetting(timesOut), max(0, r.MaxTTL-r.TTL-redisfacts.ReplicaCheckDelay))
 	case isolation+r.TTL > r.MaxTTL:
 		add(Warning, "can accept writes for %v in a partition, so a failover could give a lock with a TTL of %v two holders: "+
-			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(f.Cluster))
+			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(timesOut))
 	default:
 		add(Note, "can give a lock two holders if it is replaced while paused, or becomes the master again without a demotion or restart: "+
 			"to rule that out, %s", noReplicas)
 	}
+	if r.Strict && f.ClusterShards == 1 && f.NeedsReplicas && f.Replicas == 1 {
+		add(Note, "has min-replicas-to-write set; %s: run two replicas", oneReplicaCost)
+	}
+}
+
+// oneReplicaCost explains why a cluster of one shard needs a second replica.
+const oneReplicaCost = "with one replica, that setting stops all writes after a takeover"
+
+// isOnlyMember reports whether the node is known to be a whole cluster. Any other member
+// may be a replica that is cut off, which the node does not count.
+func isOnlyMember(f *node.Facts) bool {
+	return f.ClusterNodes == 1 && f.Replicas == 0 && !slices.Contains(f.Unreported, "connected_slaves")
 }
 
 // isolationSetting returns the setting that limits how long a master accepts writes in
 // a partition.
-func isolationSetting(cluster bool) string {
-	if cluster {
+func isolationSetting(timesOut bool) string {
+	if timesOut {
 		return "cluster-node-timeout"
 	}
 	return "min-replicas-max-lag"

@@ -63,3 +63,36 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 		})
 	}
 }
+
+func TestJudgeChecksClusterOfOneShard(t *testing.T) {
+	const (
+		unbounded = "warning n2: is the master of its cluster's only shard"
+		bounded   = "note n2: can give a lock two holders if it is replaced while paused"
+	)
+	for name, test := range map[string]struct {
+		members, replicas int
+		needsReplicas     bool
+		isolation         float64
+		want              []string
+	}{
+		"one node":        {1, 0, false, 0, nil},
+		"defaults":        {3, 2, false, 0, []string{unbounded}},
+		"replica cut off": {2, 0, false, 0, []string{unbounded}},
+		"as advised":      {3, 2, true, 12, []string{bounded}},
+		"one replica":     {2, 1, true, 12, []string{bounded, "note n2: has min-replicas-to-write set; with one replica"}},
+		"CONFIG denied":   {3, 2, true, 0, []string{"warning n2: does not report min-replicas-max-lag"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, r := goodNodes(3), defaultRules
+			r.Strict, r.OneSlot, r.TTL = true, true, 10*time.Second
+			for i := range a {
+				a[i].Facts.RunID = fmt.Sprint("run", i)
+				a[i].Marker = markerOf(a[i], 3600, 3)
+			}
+			f := a[1].Facts
+			f.Discovery, f.Cluster, f.ClusterShards, f.ClusterNodes = "cluster", true, 1, test.members
+			f.Replicas, f.NeedsReplicas, f.IsolationS = test.replicas, test.needsReplicas, test.isolation
+			wantFindings(t, Judge(a, r), test.want)
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -68,4 +69,38 @@ func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
 	for way, n := range bothWays(t, g) {
 		warns("sentinel defaults "+way, correct, n, "min-replicas-to-write 1")
 	}
+}
+
+func TestAuditAcceptsClusterOfOneNode(t *testing.T) {
+	ctx := scenario(t)
+	c := startCluster(ctx, t, redisproc.ClusterOptions{Shards: 1, Replicas: -1})
+	n := fromURL(t, "redis+cluster://"+c.Addrs()[0])
+	provision(ctx, t, patientConfig(), n)
+	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
+}
+
+func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
+	ctx := scenario(t)
+	const nodeTimeout = 2 * time.Second
+	c := startCluster(ctx, t, redisproc.ClusterOptions{Shards: 1, Replicas: 2, Partitionable: true, NodeTimeout: nodeTimeout})
+	old, next := c.Members()[0], c.Members()[1]
+	cfg, n := configCovering(nodeTimeout, 4*time.Second), fromURL(t, "redis+cluster://"+old.Addr())
+	provision(ctx, t, cfg, n)
+	checkFindings(ctx, t, cfg, n, redlock.Warning, "two replicas", "min-replicas-to-write 1")
+
+	must(t, c.Isolate(ctx, old))
+	must(t, connect(t, next).Do(ctx, "cluster", "failover", "takeover").Err())
+	first := acquireOn(ctx, t, cfg, next)
+	second, err := newLocker(t, cfg, n).Acquire(ctx, "k")
+	must(t, err)
+	wantTwoHolders(t, first, second)
+
+	for _, s := range c.Members() {
+		must(t, connect(t, s).ConfigSet(ctx, "min-replicas-to-write", "1").Err())
+	}
+	admin := connect(t, old)
+	poll.NoError(ctx, t, func() error { return checkRejectsWrites(ctx, admin, "NOREPLICAS") })
+	n = fromURL(t, "redis+cluster://"+next.Addr())
+	lockOnce(ctx, t, newLocker(t, cfg, n))
+	checkFindings(ctx, t, cfg, n, redlock.Warning, "for 12s", "min-replicas-max-lag")
 }

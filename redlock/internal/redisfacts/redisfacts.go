@@ -14,6 +14,10 @@ import (
 // once a second.
 const ReplicaCheckDelay = 2 * time.Second
 
+// StopsInMinority reports whether cluster-node-timeout stops the node once it is cut off.
+// The only master of a cluster is its own majority.
+func StopsInMinority(f *node.Facts) bool { return f.Cluster && f.ClusterShards != 1 }
+
 // MissingCommands returns the commands that the lock needs and the node rejects.
 func MissingCommands(f *node.Facts, fenced bool) []string {
 	needed := []string{"set", "get", "mget", "del", "pttl", "pexpire", "eval", "evalsha"}

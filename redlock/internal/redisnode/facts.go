@@ -124,7 +124,8 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.NoFsyncOnRewrite = set["no-appendfsync-on-rewrite"]
 	p.Save = set["save"]
 	f.FullCoverage = set[coverageSetting]
-	if ms, err := strconv.Atoi(set["cluster-node-timeout"]); err == nil && f.ClusterNodes > 1 {
+	timesOut := f.ClusterNodes > 1 && redisfacts.StopsInMinority(f)
+	if ms, err := strconv.Atoi(set["cluster-node-timeout"]); err == nil && timesOut {
 		f.IsolationS = float64(ms) / 1000
 	} else if lag, err := strconv.Atoi(set["min-replicas-max-lag"]); err == nil && f.NeedsReplicas {
 		f.IsolationS = float64(lag) + redisfacts.ReplicaCheckDelay.Seconds()
