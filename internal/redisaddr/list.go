@@ -64,7 +64,7 @@ func Parse(lists ...string) ([]Address, error) {
 				err = errAmbiguous
 			}
 			if err != nil {
-				return nil, fmt.Errorf("URL %d of %d is invalid: %w", n+1, total, err)
+				return nil, fmt.Errorf("URL %d of %d is invalid: %w", n+1, total, explainMistake(entry, err))
 			}
 			addrs = append(addrs, addr)
 		}

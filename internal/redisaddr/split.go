@@ -106,7 +106,7 @@ func splitJSON(text string) (entries []string, err error) {
 	case malformed && !strings.Contains(text, "]"):
 		return nil, errors.New("missing ] after a JSON array or an IPv6 address")
 	case malformed && !strings.Contains(text, `"`):
-		return nil, errors.New("JSON array has no double quotes, which a shell may have removed: " + want)
+		return nil, errors.New("JSON array has no double quotes, which a shell may have removed, or is a YAML list: " + want)
 	case malformed:
 		return nil, fmt.Errorf("malformed JSON array at byte %d: %s, with no trailing comma or text", syntax.Offset, want)
 	case err != nil:

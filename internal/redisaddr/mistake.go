@@ -1,0 +1,52 @@
+package redisaddr
+
+import (
+	"errors"
+	"regexp"
+)
+
+// unusualSpacePattern matches a space other than ASCII's, including those without width.
+const unusualSpacePattern = `(?:[^\PZ ]|\p{Cf})`
+
+var (
+	// freeText matches the parts of an entry that may contain a password or a file name.
+	freeText     = regexp.MustCompile(`(?s)^unix:.*|^[^?]*@|\?.*`)
+	variable     = regexp.MustCompile(`\$[\w{(]|^%\w+%`)
+	unusualSpace = regexp.MustCompile(unusualSpacePattern)
+	joinedURL    = regexp.MustCompile(unusualSpacePattern + urlStartPattern)
+	portOnly     = regexp.MustCompile(`^:?\d+$`)
+	yamlList     = regexp.MustCompile(`^(?:-|---|\[[\w.-]+:\d+\])(?:\s|$)`)
+	yamlKey      = regexp.MustCompile(`^[\w.-]+:(?:\s|$)`)
+)
+
+// A mistakeError replaces the message of err with a more specific one.
+type mistakeError struct {
+	err     error
+	message string
+}
+
+func (e mistakeError) Error() string { return e.message }
+func (e mistakeError) Unwrap() error { return e.err }
+
+// explainMistake rewords err, the error of a rejected entry, if the entry shows a common
+// mistake.
+func explainMistake(entry string, err error) error {
+	server := freeText.ReplaceAllString(entry, "")
+	if errors.Is(err, errEncoding) {
+		server = "" // the password's extent is unknown
+	}
+	switch {
+	case unusualSpace.MatchString(server), joinedURL.MatchString(entry):
+		return mistakeError{err, "invisible character, such as a no-break space: remove it, and separate nodes with commas"}
+	case variable.MatchString(server):
+		return mistakeError{err, "unexpanded variable: write its value, or check the quoting where the list is set"}
+	case portOnly.MatchString(entry):
+		// Assuming localhost would give each machine its own lock if $HOST is unset.
+		return mistakeError{err, "missing host: write host:port for each node, and check for an unset variable"}
+	case yamlList.MatchString(entry):
+		return mistakeError{err, "YAML lists are not supported: write a:6379,b:6379"}
+	case yamlKey.MatchString(entry):
+		return mistakeError{err, "missing port, or a YAML key: write a:6379,b:6379"}
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package redisaddr
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestParseNamesCommonMistakes(t *testing.T) {
+	for want, lists := range map[string][]string{
+		"missing host":        {":7001", "a:7001,7002", "a:1 :2", "redis://:secret@a:1,2"},
+		"YAML":                {"- a:1\n- b:2", "---\n- a:1", `- "redis://:secret@a"`, "nodes:\n  - a:1", "[a:1, b:2]", "[a:1]"},
+		"unexpanded variable": {"$secret", "a:1,${A}", "$(A)", "%A%", "${A}:1", "a:$P", "redis://:secret@${A}:1", `["${A}"]`},
+		"no-break space":      {"a:1\u00a0b:2", "a:1,\u202fb:2", "redis://:secret@a:1\u00a0redis://:secret@b:2"},
+
+		// A password is not the cause, whatever it contains.
+		"unsupported scheme": {"http://:$secret\u00a0@a", ":1$secret@a:1", "[::1]"},
+		"invalid port":       {"redis://:$secret@a:x", "redis://a:x?master_name=m&password=@${secret}\u00a0x"},
+	} {
+		for _, list := range lists {
+			_, err := Parse(list)
+			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("Parse(%q) = %v, want %q and no password", list, err, want)
+			}
+		}
+	}
+	if _, err := Parse(":7001"); !errors.Is(err, ErrScheme) {
+		t.Errorf("got %v, want a match for ErrScheme", err)
+	}
+}
+
+func TestParseKeepsPasswordThatResemblesMistake(t *testing.T) {
+	addrs, err := Parse("redis://:$(A)$B@a?master_name=m&password=${B}\u00a0x")
+	if err != nil || addrs[0].Sentinel.SentinelPassword != "$(A)$B" || addrs[0].Sentinel.Password != "${B}\u00a0x" {
+		t.Errorf("got %+v, %v", addrs, err)
+	}
+}
