@@ -49,6 +49,8 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"sh script":                        "want one KEY, then --",
 		"k ls -l":                          "want one KEY, then --",
 		"redis://:hunter2@h k -- ls":       "want one KEY, then --",
+		"-fair true k -- ls":               "write -fair or -fair=true",
+		"k -fair false -- ls":              "write -fair=false",
 		"-wait 30 k -- ls":                 "the unit is missing: for seconds, write 30s",
 		"-wait -1s k -- ls":                "for flag -wait",
 		"-ttl 10ms k -- ls":                "for flag -ttl: want a duration from 100ms",
@@ -77,5 +79,12 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 	}
 	if _, err := parseExec([]string{"", "--", "ls"}); err == nil || err.Error() != "KEY is empty" {
 		t.Errorf("empty key: error %v", err)
+	}
+}
+
+func TestParseExecTakesTrueAsKey(t *testing.T) {
+	s, err := parseExec(strings.Fields("-nodes unix:///missing -fair true -- ls"))
+	if err != nil || s.key != "true" || !s.config.Fair {
+		t.Errorf("got %+v, %v", s, err)
 	}
 }

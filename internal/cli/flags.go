@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -27,7 +29,7 @@ func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err err
 	given = make(map[string]bool)
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	if arg := fs.Arg(0); arg != "" {
-		return nil, ArgError{arg}
+		return nil, cmp.Or[error](checkDetachedBool(fs, args), ArgError{arg})
 	}
 	return given, nil
 }
@@ -40,8 +42,35 @@ func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, err
 		return "", false, err
 	}
 	key = fs.Arg(0)
-	err = ParseRedacted(fs, fs.Args()[1:])
-	return key, fs.NArg() == 0, err
+	keyErr := checkDetachedBool(fs, args) // "true" is a valid key, unless another follows
+	rest := fs.Args()[1:]
+	if err := ParseRedacted(fs, rest); err != nil || fs.NArg() == 0 {
+		return key, fs.NArg() == 0, err
+	}
+	return key, false, cmp.Or(keyErr, checkDetachedBool(fs, rest))
+}
+
+// checkDetachedBool returns an error if fs stopped parsing args at what looks like the
+// value of a boolean flag, as in "-fair true".
+func checkDetachedBool(fs *flag.FlagSet, args []string) error {
+	parsed := len(args) - fs.NArg()
+	if parsed == 0 || !strings.HasPrefix(args[parsed-1], "-") {
+		return nil
+	}
+	f := fs.Lookup(strings.TrimLeft(args[parsed-1], "-"))
+	if f == nil {
+		return nil
+	}
+	if _, ok := f.Value.(interface{ IsBoolFlag() bool }); !ok {
+		return nil
+	}
+	switch strings.ToLower(fs.Arg(0)) {
+	case "true", "1", "yes", "on":
+		return fmt.Errorf("flag -%s takes no separate value: write -%[1]s or -%[1]s=true", f.Name)
+	case "false", "0", "no", "off":
+		return fmt.Errorf("flag -%s takes no separate value: write -%[1]s=false", f.Name)
+	}
+	return nil
 }
 
 // ArgError reports an unexpected positional argument. Its message omits the argument,
