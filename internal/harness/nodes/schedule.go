@@ -63,6 +63,12 @@ func parseAct(text string, count int) (Act, error) {
 	what, at, timed := strings.Cut(text, "@")
 	word, who, _ := strings.Cut(what, ":")
 	word, _, _ = strings.Cut(word, "=")
+	if strings.Contains(at, "@") && strings.ContainsAny(at, " \t\r\n;") {
+		return a, errors.New("separate faults with commas, as in kill:2@3s,heal@6s")
+	}
+	if word == "pause" {
+		return a, errors.New(`unknown fault "pause": to pause a node, write stop, as in stop:1@2s`)
+	}
 	if a.Fault = Fault(word); !slices.Contains(Faults, a.Fault) {
 		return a, fmt.Errorf("unknown fault %q: want one of %v", word, Faults)
 	}
