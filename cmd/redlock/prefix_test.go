@@ -31,3 +31,11 @@ func TestExecWarnsOfPrefixOnStandardError(t *testing.T) {
 	}
 	h.check("redlock exec -best-effort -prefix 'lock: ' k -- redlock locks", 0, "\n'lock: k' ")
 }
+
+func TestExecWarnsOfCarriageReturnAndKeepsKey(t *testing.T) {
+	h := newHost(t)
+	h.check("redlock exec -best-effort 'k\r' -- printenv REDLOCK_KEY >out", 0, `redlock: warning: key "k\r" ends with a carriage return`)
+	if got := h.read("out"); got != "k\r\n" {
+		t.Errorf("got the output %q, want only the unchanged key", got)
+	}
+}
