@@ -10,8 +10,10 @@ import (
 // Grants records the times at which leases were acquired, in any order.
 type Grants struct{ *spool.Spool[time.Duration] }
 
-// NewGrants returns an empty Grants. The caller must close it.
-func NewGrants() Grants { return Grants{spool.New(chunkSize, cmp.Compare[time.Duration])} }
+// NewGrants returns an empty Grants. The caller must close it. For warn, see [spool.New].
+func NewGrants(warn func(error)) Grants {
+	return Grants{spool.New(chunkSize, cmp.Compare[time.Duration], warn)}
+}
 
 // LongestGap returns the longest interval within [from, to] in which no lease was
 // acquired, like history.LongestGap. The caller must check Err afterward.

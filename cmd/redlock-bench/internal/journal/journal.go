@@ -35,12 +35,12 @@ type record struct {
 	called, acquired, until, released, lost time.Duration
 }
 
-// New returns an empty Journal. The caller must close it.
-func New() *Journal { return newJournal(chunkSize, blockSize) }
+// New returns an empty Journal. The caller must close it. For warn, see [spool.New].
+func New(warn func(error)) *Journal { return newJournal(chunkSize, blockSize, warn) }
 
-func newJournal(chunkSize, blockSize int) *Journal {
+func newJournal(chunkSize, blockSize int, warn func(error)) *Journal {
 	j := &Journal{keyIndex: make(map[string]int32), blockSize: blockSize}
-	j.records = spool.New(chunkSize, j.compare)
+	j.records = spool.New(chunkSize, j.compare, warn)
 	return j
 }
 

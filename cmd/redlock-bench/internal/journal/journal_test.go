@@ -61,7 +61,7 @@ func forEachHistory(t *testing.T, test func(j *Journal, holds []history.Hold)) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		holds := randomHolds(r)
-		j := newJournal(20+r.IntN(100), 1+r.IntN(5))
+		j := newJournal(20+r.IntN(100), 1+r.IntN(5), nil)
 		for _, h := range holds {
 			j.Add(h)
 		}
@@ -108,7 +108,7 @@ func TestPartsKeepSimultaneousHoldsTogether(t *testing.T) {
 		{Key: "k", Holder: 3, Acquired: 20, Released: 18},
 		{Key: "k", Holder: 4, Acquired: 20, Released: 19},
 	}
-	j := newJournal(10, 1)
+	j := newJournal(10, 1, nil)
 	defer j.Close()
 	for _, h := range holds {
 		j.Add(h)
@@ -120,7 +120,7 @@ func TestPartsKeepSimultaneousHoldsTogether(t *testing.T) {
 
 func TestPartsOfHotKeyStaySmall(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
-		j := newJournal(100, 10)
+		j := newJournal(100, 10, nil)
 		defer j.Close()
 		for n := range 1000 {
 			h := soundHold("k", n)
@@ -158,7 +158,7 @@ func TestGrantsGiveSameGapAsWhole(t *testing.T) {
 	for range 100 {
 		holds := randomHolds(r)
 		holds = holds[:len(holds)/4]
-		g := NewGrants()
+		g := NewGrants(nil)
 		for _, h := range holds {
 			g.Add(h.Acquired)
 		}

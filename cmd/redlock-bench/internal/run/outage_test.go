@@ -53,7 +53,7 @@ func TestCountedRunOutlastsOnlyShortOutages(t *testing.T) {
 					quarantines: &quarantineFeed{ready: make(chan struct{}, 1)},
 				}
 				on.quarantines.trace(0).Quarantined(redlock.QuarantineEvent{For: test.quarantine})
-				rec := newRecording()
+				rec := newRecording(io.Discard)
 				defer rec.close()
 				var r report
 				if err := s.runPhases(t.Context(), on, rec, &r, io.Discard); err != nil || r.Stopped != test.stopped {

@@ -110,7 +110,7 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 // recovery times.
 func measure(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
 	o := &outcomes{Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
-	grants := journal.NewGrants()
+	grants := journal.NewGrants(nil) // too small and short-lived for a warning
 	defer grants.Close()
 	for h, took := range holds.Waits() {
 		o.Grants++

@@ -3,6 +3,8 @@ package run
 import (
 	"cmp"
 	"fmt"
+	"io"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
@@ -16,20 +18,25 @@ type recording struct {
 	holds  *journal.Journal
 	store  *journal.Store // used only by a drill with -fenced
 	phases []*phase
+	warn   func(error) // reports the first failure to write a temporary file
 }
 
-// newRecording returns an empty recording. The caller must close it.
-func newRecording() *recording {
-	return &recording{holds: journal.New(), store: journal.NewStore()}
+// newRecording returns an empty recording that warns on text. The caller must close it.
+func newRecording(text io.Writer) *recording {
+	var once sync.Once
+	warn := func(err error) {
+		once.Do(func() { fmt.Fprintf(text, "\nwarning: keeping the history in memory: %v\n", err) })
+	}
+	return &recording{holds: journal.New(warn), store: journal.NewStore(), warn: warn}
 }
 
 // checkTempDir returns an error if the session is long and the temporary directory is
-// unusable. A short session may not need the directory, and fails soon enough if it does.
+// unusable. A short session may not need the directory, and warns soon enough if it does.
 func (s settings) checkTempDir() error {
 	if s.length < 30*time.Second && s.cycles < 100_000 {
 		return nil
 	}
-	return recordingError(spool.CheckDir())
+	return spool.CheckDir()
 }
 
 // recordingError explains an error from a temporary file. It returns nil if err is nil.
@@ -42,7 +49,7 @@ func recordingError(err error) error {
 
 // addPhase returns a phase that collects the cycles of pool into rec.
 func (rec *recording) addPhase(pool *load.Pool) *phase {
-	p := &phase{Pool: pool, summary: load.NewSummary(), grants: journal.NewGrants(), holds: rec.holds}
+	p := &phase{Pool: pool, summary: load.NewSummary(), grants: journal.NewGrants(rec.warn), holds: rec.holds}
 	rec.phases = append(rec.phases, p)
 	return p
 }

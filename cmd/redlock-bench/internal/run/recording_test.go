@@ -1,11 +1,11 @@
 package run
 
 import (
-	"errors"
+	"context"
 	"io"
-	"io/fs"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +25,7 @@ func liveHeap() int64 {
 // at the end of the load and during the check.
 func peakHeap(t *testing.T, cycles int) (peak int64) {
 	bubble.Test(t, func(t *testing.T) {
-		rec := newRecording()
+		rec := newRecording(io.Discard)
 		defer rec.close()
 		l := load.Config{Workers: 1, Cycles: cycles, Rate: 5000, Keys: load.SingleKey, Lockers: []peer.Locker{stalled{}}}
 		tl := timeline{out: io.Discard, epoch: time.Now().Add(-time.Second), feed: new(quarantineFeed)}
@@ -56,7 +56,7 @@ func TestMemoryDoesNotGrowWithCycles(t *testing.T) {
 	}
 }
 
-func TestOnlyLongRunNeedsTempDir(t *testing.T) {
+func TestRunNeedsNoTempDir(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	t.Setenv("TMPDIR", missing)
 	t.Setenv("TMP", missing)
@@ -65,7 +65,8 @@ func TestOnlyLongRunNeedsTempDir(t *testing.T) {
 	wantClean(t, r, err, text.String(), 80)
 
 	s, text = testSession(t, "embedded:1", "-n", "1000000")
-	if _, err := s.run(t.Context()); !errors.Is(err, fs.ErrNotExist) || text.Len() > 0 {
-		t.Errorf("got error %v, want a missing directory before any output:\n%s", err, text)
+	s.load = func(context.Context, testbed, *recording, *report) error { return nil }
+	if _, err := s.run(t.Context()); err != nil || !strings.Contains(text.String(), missing) {
+		t.Errorf("got error %v, want a long run to warn before its load:\n%s", err, text)
 	}
 }

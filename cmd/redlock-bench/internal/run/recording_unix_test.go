@@ -3,48 +3,41 @@
 package run
 
 import (
-	"errors"
-	"os"
+	"context"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
-// limitFileSize imitates a full disk: until the test ends, no file can exceed 3 MiB.
+// limitFileSize imitates a full disk: until the test ends, no file can exceed 4 MiB.
 func limitFileSize(t *testing.T) {
 	var old syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &old); err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 3 << 20, Max: old.Max}); err != nil {
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 4 << 20, Max: old.Max}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { syscall.Setrlimit(syscall.RLIMIT_FSIZE, &old) })
 }
 
-func TestFullDiskEndsTheRun(t *testing.T) {
-	dir := t.TempDir()
-	t.Setenv("TMPDIR", dir)
+func TestRunSurvivesFullDisk(t *testing.T) {
+	const holds = 80_000 // only the first chunk fits
 	limitFileSize(t)
-	s, text := testSession(t, "embedded:1", "-n", "1000000000", "-rate", "80000")
-	locker := new(peertest.FakeLocker)
-	s.open = func([]string, redlock.Config) (peer.Locker, error) { return locker, nil }
+	s, text := testSession(t, "embedded:1")
+	s.load = func(_ context.Context, _ testbed, rec *recording, _ *report) error {
+		for i := range time.Duration(holds) {
+			at := (i + 1) * time.Second
+			rec.holds.Add(history.Hold{Key: "k", Called: at, Acquired: at, Released: at + 1, Until: at + 2})
+		}
+		return nil
+	}
 	r, err := s.run(t.Context())
-	if !errors.Is(err, syscall.EFBIG) || r.status(err, false) != cli.ExitFailure {
-		t.Errorf("error %v, exit status %d", err, r.status(err, false))
-	}
-	if strings.Contains(text.String(), "verdict") {
-		t.Errorf("an incomplete history has a verdict:\n%s", text)
-	}
-	if locker.Held() != 0 {
-		t.Errorf("%d locks are still held", locker.Held())
-	}
-	if files, err := os.ReadDir(dir); err != nil || len(files) != 0 {
-		t.Errorf("files %v, error %v", files, err)
+	warnings := strings.Count(text.String(), "warning: keeping the history in memory")
+	if err != nil || !r.Check.Clean || r.Check.Holds != holds || warnings != 1 {
+		t.Errorf("got error %v, want %d clean holds and one warning:\n%s", err, holds, text)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"testing"
 	"time"
 
@@ -24,7 +25,7 @@ const millisecond = time.Millisecond
 // summarizePool drains c and reports it as a phase.
 func summarizePool(t *testing.T, c *load.Pool, began, end time.Duration) reportPhase {
 	t.Helper()
-	rec := newRecording()
+	rec := newRecording(io.Discard)
 	defer rec.close()
 	p, err := summarizePhase(rec.addPhase(c), began, end)
 	if err != nil {
@@ -84,7 +85,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		run.Holds = append(run.Holds, history.Hold{
 			Key: "shared:2", Holder: 2, Fence: 1000, Called: 2400 * millisecond, Acquired: 2500 * millisecond, Until: 4 * time.Second, Released: 2505 * millisecond,
 		})
-		holds := journal.New()
+		holds := journal.New(nil)
 		defer holds.Close()
 		for _, h := range run.Holds {
 			holds.Add(h)

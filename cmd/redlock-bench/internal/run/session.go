@@ -37,9 +37,6 @@ type session struct {
 // recorded in the report; an error means that setup, cleanup, a temporary file or
 // writing the history file failed.
 func (s session) run(ctx context.Context) (r report, err error) {
-	if err := s.checkTempDir(); err != nil {
-		return r, err
-	}
 	// Create the file first, so that a bad path fails before a long run.
 	written, err := createHistory(s.history)
 	if err != nil {
@@ -63,8 +60,11 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	rec := newRecording()
+	rec := newRecording(s.text)
 	defer rec.close()
+	if err := s.checkTempDir(); err != nil {
+		rec.warn(err)
+	}
 	err = s.applyLoad(ctx, &on, rec, &r)
 	r.Interrupted = ctx.Err() != nil
 	if errors.Is(err, errNoLoad) && !r.Interrupted {

@@ -10,10 +10,48 @@ import (
 
 // A tempFile is an array of records on disk. The first write creates the file, and the
 // operating system deletes it when it is closed or the process ends.
-type tempFile[T any] struct{ file *os.File }
+// After a failed write, the array is in memory instead.
+type tempFile[T any] struct {
+	file   *os.File
+	length int64       // number of records in file
+	memory []T         // all records, or nil if no write has failed
+	warn   func(error) // may be nil
+}
 
-// write stores records, starting at index.
+// write stores records, starting at index. It fails only if earlier records are lost.
 func (f *tempFile[T]) write(records []T, index int64) error {
+	if f.memory == nil {
+		cause := f.writeFile(records, index)
+		if cause == nil {
+			f.length = max(f.length, index+int64(len(records)))
+			return nil
+		}
+		if err := f.moveToMemory(); err != nil {
+			return err
+		}
+		if f.warn != nil {
+			f.warn(cause)
+		}
+	}
+	replaced := copy(f.memory[index:], records)
+	f.memory = append(f.memory, records[replaced:]...)
+	return nil
+}
+
+// moveToMemory reads the file and deletes it, since spawned servers may need the space.
+func (f *tempFile[T]) moveToMemory() error {
+	all := make([]T, f.length)
+	if f.length > 0 {
+		if err := f.read(all, 0); err != nil {
+			return err
+		}
+	}
+	f.close()
+	f.file, f.memory = nil, all
+	return nil
+}
+
+func (f *tempFile[T]) writeFile(records []T, index int64) error {
 	if f.file == nil {
 		file, err := createTemp()
 		if err != nil {
@@ -27,6 +65,10 @@ func (f *tempFile[T]) write(records []T, index int64) error {
 
 // read fills records, starting at index.
 func (f *tempFile[T]) read(records []T, index int64) error {
+	if f.memory != nil {
+		copy(records, f.memory[index:])
+		return nil
+	}
 	_, err := f.file.ReadAt(asBytes(records), index*sizeOf[T]())
 	return fileError("read", err)
 }
@@ -41,7 +83,7 @@ func (f *tempFile[T]) close() {
 func CheckDir() error {
 	var f tempFile[byte]
 	defer f.close()
-	return f.write([]byte{0}, 0)
+	return f.writeFile([]byte{0}, 0)
 }
 
 // fileError adds the directory and the fix to err. It returns nil if err is nil.

@@ -22,9 +22,10 @@ type Spool[T any] struct {
 }
 
 // New returns an empty Spool that keeps chunkSize records in memory and orders records
-// with compare. The caller must close it.
-func New[T any](chunkSize int, compare func(a, b T) int) *Spool[T] {
-	return &Spool[T]{compare: compare, chunk: make([]T, 0, chunkSize)}
+// with compare. If the file cannot be written, the Spool keeps all records in memory, and
+// passes the cause to warn, which may be nil. The caller must close the Spool.
+func New[T any](chunkSize int, compare func(a, b T) int, warn func(error)) *Spool[T] {
+	return &Spool[T]{compare: compare, chunk: make([]T, 0, chunkSize), file: tempFile[T]{warn: warn}}
 }
 
 // Add appends a record. It leaves sorting to Sorted, so that it takes little CPU time.
@@ -95,7 +96,7 @@ func (s *Spool[T]) storedChunks(yield func(start, end int64) bool) {
 	}
 }
 
-// Err returns the first error from creating, writing or reading the file.
+// Err returns the first error from reading the file.
 func (s *Spool[T]) Err() error { return s.err }
 
 // Close deletes the file, if there is one.

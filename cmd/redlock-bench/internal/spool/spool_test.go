@@ -16,7 +16,7 @@ import (
 
 // filled returns a Spool with n records and chunks of 100.
 func filled(t *testing.T, n int) *Spool[int] {
-	s := New(100, cmp.Compare[int])
+	s := New(100, cmp.Compare[int], nil)
 	t.Cleanup(s.Close)
 	for i := range n {
 		s.Add(i)
@@ -57,14 +57,13 @@ func TestSpoolLeavesNoFile(t *testing.T) {
 	}
 }
 
-func TestOneChunkNeedsNoDirectory(t *testing.T) {
+func TestSpoolNeedsNoDirectory(t *testing.T) {
 	t.Setenv(dirVariable, filepath.Join(t.TempDir(), "missing"))
 	s := filled(t, 100)
 	if got := slices.Collect(s.Sorted()); len(got) != 100 || s.Err() != nil {
 		t.Errorf("%d records, error %v", len(got), s.Err())
 	}
-	s.Add(0)
-	wantFailure(t, s, fs.ErrNotExist)
+	wantFallback(t, s, fs.ErrNotExist)
 }
 
 func TestFullDiskIsReported(t *testing.T) {
@@ -74,8 +73,7 @@ func TestFullDiskIsReported(t *testing.T) {
 	}
 	s := filled(t, 100)
 	s.file.file = full
-	s.Add(0)
-	wantFailure(t, s, syscall.ENOSPC)
+	wantFallback(t, s, syscall.ENOSPC)
 }
 
 func TestReadErrorIsReported(t *testing.T) {
@@ -83,6 +81,25 @@ func TestReadErrorIsReported(t *testing.T) {
 	s.sortChunks()
 	s.file.close()
 	wantFailure(t, s, fs.ErrClosed)
+}
+
+// wantFallback adds to s, which holds one full chunk, and checks that no record is lost.
+func wantFallback(t *testing.T, s *Spool[int], cause error) {
+	t.Helper()
+	var warnings []error
+	s.file.warn = func(err error) { warnings = append(warnings, err) }
+	want := slices.Clone(s.chunk)
+	for i := range 250 {
+		s.Add(-i)
+		want = append(want, -i)
+	}
+	slices.Sort(want)
+	if got := slices.Collect(s.Sorted()); s.Err() != nil || !slices.Equal(got, want) {
+		t.Errorf("got %v, error %v", got, s.Err())
+	}
+	if len(warnings) != 1 || !errors.Is(warnings[0], cause) {
+		t.Errorf("warnings %v, want %v", warnings, cause)
+	}
 }
 
 func wantFailure(t *testing.T, s *Spool[int], cause error) {
