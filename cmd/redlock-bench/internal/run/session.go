@@ -75,7 +75,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
 	if s.isDrill() && err == nil {
-		awaitCleanup(ctx, c, prefix)
+		awaitCleanup(ctx, c, prefix, reconnectTime)
+	} else if err == nil {
+		awaitCleanup(after, c, prefix, s.cleanupTime())
 	}
 	closing := load.CloseAll(after, on.lockers)
 	var markersLeft []error
@@ -107,16 +109,23 @@ func (s session) run(ctx context.Context) (r report, err error) {
 // reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
 const reconnectTime = 2 * time.Second
 
-// awaitCleanup waits until no node has a lock, reconnectTime has passed or ctx is done. Close
+// cleanupTime returns how long a run's releases get to reach slow nodes. It is well below the
+// TTL, or a leaked lock would expire before the check.
+func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTimeout) }
+
+// awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
 // would leave a minority's keys to expire, and the check would report them.
-func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string) {
-	ctx, cancel := context.WithTimeout(ctx, reconnectTime)
+func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for ctx.Err() == nil {
 		if keys, _ := cluster.Leftovers(c.Inspect(ctx, prefix)); len(keys) == 0 {
 			return
 		}
-		time.Sleep(50 * time.Millisecond)
+		select {
+		case <-ctx.Done():
+		case <-time.After(50 * time.Millisecond):
+		}
 	}
 }
 

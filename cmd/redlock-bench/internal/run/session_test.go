@@ -222,8 +222,25 @@ func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
 	}
 }
 
+func TestRunAwaitsLateRelease(t *testing.T) {
+	s, text := testSession(t, "embedded:1")
+	s.load = func(ctx context.Context, on testbed, _ *recording, _ *report) error {
+		client := nodes.Client(strings.TrimPrefix(on.URLs[0], "redis://"))
+		t.Cleanup(func() { client.Close() })
+		err := client.Set(ctx, on.prefix+"late", "token", 0).Err()
+		time.AfterFunc(100*time.Millisecond, func() { client.Del(ctx, on.prefix+"late") })
+		return err
+	}
+	if r, err := s.run(t.Context()); err != nil || !r.Check.Clean {
+		t.Errorf("error %v:\n%s", err, text)
+	}
+}
+
 func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
-	s, text := testSession(t, "embedded:3")
+	s, text := testSession(t, "embedded:3", "-ttl", "1s")
+	if wait := s.cleanupTime(); wait > s.ttl/4 {
+		t.Errorf("a leaked lock can expire during a wait of %v", wait)
+	}
 	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		return &peertest.FakeLocker{OnRelease: func(ctx context.Context, key string) {
 			client, err := cluster.NewClient(urls[1], redisaddr.Certificates{})
