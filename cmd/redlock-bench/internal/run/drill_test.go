@@ -14,9 +14,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -162,6 +164,43 @@ func TestGrantsResumeAfterMajorityOutage(t *testing.T) {
 	}
 	if p := r.Phases[0]; p.LongestGapS == 0 || p.FailedTook["acquire"] == nil {
 		t.Errorf("the outage is missing from the summary of the first workload:\n%s", text)
+	}
+}
+
+func TestDrillReportsSlowHeal(t *testing.T) {
+	for _, test := range []struct {
+		name             string
+		began, back, end time.Duration // in seconds
+		wantNote         bool
+	}{
+		{"in time", 2, 3, 10, false},
+		{"slow", 2, 11, 10, true},
+		{"still quarantined", 2, 9, 10, true},
+		{"unscheduled", 11, 12, 10, false},
+		{"interrupted", 2, 11, 5, false},
+	} {
+		d, text := testDrill(t, "-d", "10s", "-fault", "kill:n1@1s,heal@2s")
+		tl := timeline{out: text, fault: make([]nodes.Fault, 1)}
+		tl.act(nodes.Played{Act: d.plan[0], Began: time.Second, Done: time.Second, Seen: time.Second})
+		heal := nodes.Played{Act: d.plan[1], Began: test.began * time.Second}
+		tl.act(heal)
+		tl.recordInterval()
+		heal.Done, heal.Seen = test.back*time.Second, test.back*time.Second
+		tl.act(heal)
+		tl.recordInterval()
+		if len(tl.intervals[0].AtFault) != 1 || len(tl.intervals[1].AtFault) != 0 {
+			t.Errorf("%s: want n1 faulted until the heal is confirmed:\n%s", test.name, text)
+		}
+
+		found := make([]cluster.NodeState, 5)
+		r := d.report(found, false)
+		err := r.addFaults(tl.acts, journal.New(nil), d.settings, test.end*time.Second)
+		r.judge(history.Verdict{}, found, nil)
+		render(text, "foot", r)
+		noted := strings.Contains(text.String(), "recovery not observed")
+		if noted != test.wantNote || r.status(err, false) != cli.ExitOK {
+			t.Errorf("%s: error %v:\n%s", test.name, err, text)
+		}
 	}
 }
 

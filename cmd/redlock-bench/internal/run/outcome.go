@@ -77,6 +77,7 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 	if err != nil {
 		return err
 	}
+	r.Check.Advice = recoveryAdvice(out, s.length, end)
 	r.Outcome = outcome
 	r.Outcome.AimFirstGrantS = (max(s.ttl, need) + time.Second).Seconds()
 	for _, a := range acts {
@@ -104,6 +105,21 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 		r.Check.fault("and %d more grants without a quorum", unfounded-most)
 	}
 	return holds.Err()
+}
+
+// recoveryAdvice returns a note if a node that the schedule brings back could not yet vote
+// when the load ended. The load was to run for length, and had stopped by end.
+func recoveryAdvice(out history.Outages, length, end time.Duration) string {
+	if end < length {
+		return "" // the verdict says "interrupted"
+	}
+	for _, a := range out.Absences {
+		scheduled := a.Returning < end
+		if scheduled && a.Back+a.Quarantine >= length {
+			return "recovery not observed: the load ended before all nodes could vote again: increase -d"
+		}
+	}
+	return ""
 }
 
 // measure computes acquire latencies, the longest gap between grants, and

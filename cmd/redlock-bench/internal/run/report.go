@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -213,12 +214,14 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 		c.fault("could not scan a majority of the nodes for leftover locks")
 	}
 	c.Clean = v.Clean() && len(c.Faults) == 0
+	earlier := r.Check.Advice
 	r.Check = c
 	if r.Settings.BestEffort {
 		r.Check.Advice = r.bestEffortAdvice()
 	} else {
 		r.Check.Advice = r.flushAdvice()
 	}
+	r.Check.Advice = strings.TrimSpace(r.Check.Advice + "\n" + earlier)
 }
 
 // fault records a violation.

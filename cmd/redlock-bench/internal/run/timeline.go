@@ -138,10 +138,12 @@ func (t *timeline) recordInterval() {
 }
 
 func (t *timeline) act(a nodes.Played) {
+	confirmed := a.Seen > 0 && a.Err == nil
 	for _, n := range a.Nodes {
-		t.fault[n] = ""
 		if a.Fault.Lasts() {
 			t.fault[n] = a.Fault
+		} else if confirmed {
+			t.fault[n] = ""
 		}
 	}
 	if a.Seen > 0 {
