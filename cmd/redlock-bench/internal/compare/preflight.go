@@ -47,8 +47,9 @@ func (c contest) checkNodes(ctx context.Context) (preflight.Result, error) {
 	if err != nil {
 		return preflight.Result{}, err
 	}
-	on.AllowUnidentified = c.allowUnidentified
-	checked, err := c.requirements(on).Check(ctx, on)
+	plan := c.requirements(on)
+	on.AllowUnidentified = c.allowUnidentified || plan.Config.BestEffort
+	checked, err := plan.Check(ctx, on)
 	return checked, errors.Join(err, on.Close())
 }
 

@@ -9,6 +9,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
 
+func TestPeersNeedNoIndependentOrIdentifiedServers(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	if err := clients[1].Do(t.Context(), "acl", "setuser", "default", "-info").Err(); err != nil {
+		t.Fatal(err)
+	}
+	databases := urls[0] + "/0," + urls[0] + "/1," + urls[0] + "/2"
+	for _, nodes := range []string{databases, urls[1]} {
+		for with, usable := range map[string]bool{"redsync,redislock": true, "redsync,quorumlock": false} {
+			s, err := parseCompare([]string{"-modes", "uncontended", "-with", with, "-nodes", nodes})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := (contest{compareSettings: s}).checkNodes(t.Context()); (err == nil) != usable {
+				t.Errorf("-with %s -nodes %s: got error %v", with, nodes, err)
+			}
+		}
+	}
+}
+
 // A countdownSpy cancels a comparison when it starts to wait for a quarantine.
 type countdownSpy context.CancelFunc
 
