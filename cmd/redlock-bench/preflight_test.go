@@ -217,6 +217,30 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 	}
 }
 
+func TestRunStopsWithoutEvalUnlessScriptIsLoaded(t *testing.T) {
+	t.Parallel()
+	clients, urls := clitest.StartRedis(t)
+	args := onNodes(shortRun+" -durable", urls[0])
+	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
+	sendAll(t, "ACL SETUSER default -eval", clients...) // the run has loaded the script
+	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
+	sendAll(t, "SCRIPT FLUSH", clients...)
+	bench.Check(t, cli.ExitFailure, "EVAL is denied", args...)
+}
+
+func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
+	t.Parallel()
+	redisproc.Require(t)
+	for _, command := range []string{"EVAL", "EVALSHA", "MGET"} {
+		s, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--rename-command", command, "hidden"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(shortRun+" -durable", "redis://"+s.Addr())...)
+	}
+}
+
 func TestRunMeasuresDespiteWarnings(t *testing.T) {
 	t.Parallel()
 	clients, urls := clitest.StartRedis(t)

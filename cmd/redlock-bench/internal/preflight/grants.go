@@ -3,6 +3,7 @@ package preflight
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -114,6 +115,23 @@ func (p Plan) canRelease(n node) bool {
 		needed = append(needed, "mget")
 	}
 	return !slices.ContainsFunc(needed, func(command string) bool { return slices.Contains(n.denied, command) })
+}
+
+// findReleaseFaults returns an error for each command of a release that n rejects.
+func findReleaseFaults(n node) (faults []error) {
+	if n.audit.Facts == nil {
+		return nil
+	}
+	for _, command := range []string{"eval", "evalsha", "mget", "del"} {
+		name := strings.ToUpper(command)
+		switch {
+		case slices.Contains(n.audit.Facts.Unknown, command):
+			faults = append(faults, fmt.Errorf("%s is unknown or blocked: remove its rename-command, or use another server", name))
+		case slices.Contains(n.denied, command):
+			faults = append(faults, fmt.Errorf("%s is denied; %s", name, grantAdvice(n, []string{"+" + command})))
+		}
+	}
+	return faults
 }
 
 // missingRules returns the ACL rules that the user of n is known to lack.

@@ -36,6 +36,10 @@ type Result struct {
 	Warnings   []string      // faults that leave a quorum
 	HasQuorum  bool          // a majority can vote now
 	Quarantine time.Duration // time until the last quarantine ends, in whole seconds
+
+	// ReleaseFault is set if no majority accepts all the commands of a release. It names them
+	// and the fix. A release may still work, because a loaded script needs no EVAL.
+	ReleaseFault error
 }
 
 // Check examines the nodes of c, and changes none of their data. If waiting would not give
@@ -142,8 +146,8 @@ func auditSeparately(ctx context.Context, nodes []redlock.Node, cfg redlock.Conf
 // judge returns the result for nodes, or an error if too few of them are usable.
 func (p Plan) judge(nodes []node) (Result, error) {
 	var r Result
-	var obstacles, warnings faultList
-	usable, voters := 0, 0
+	var obstacles, warnings, releaseFaults faultList
+	usable, voters, releasers := 0, 0, 0
 	for _, n := range nodes {
 		r.Nodes = append(r.Nodes, n.state)
 		if faults := p.findObstacles(n, nodes); len(faults) > 0 {
@@ -151,6 +155,11 @@ func (p Plan) judge(nodes []node) (Result, error) {
 			continue
 		}
 		usable++
+		if faults := findReleaseFaults(n); len(faults) > 0 {
+			releaseFaults.add(n.String(), faults)
+		} else {
+			releasers++
+		}
 		if n.audit.QuarantinedS == 0 {
 			voters++
 		}
@@ -163,6 +172,9 @@ func (p Plan) judge(nodes []node) (Result, error) {
 	if usable < need {
 		summary := fmt.Errorf("no quorum: %d of %d nodes usable, need %d", usable, len(nodes), need)
 		return Result{}, errors.Join(summary, errors.Join(obstacles.errors()...))
+	}
+	if releasers < need {
+		r.ReleaseFault = errors.Join(releaseFaults.errors()...)
 	}
 	r.HasQuorum = voters >= need
 	for _, err := range slices.Concat(obstacles.errors(), warnings.errors()) {

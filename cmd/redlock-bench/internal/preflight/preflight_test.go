@@ -37,6 +37,18 @@ func TestJudgeTellsQuorumFromQuarantine(t *testing.T) {
 	}
 }
 
+func TestJudgeExpectsReleaseToFailOnlyWithoutMajority(t *testing.T) {
+	voter := node{audit: redlock.NodeReport{Votes: true, Facts: new(locknode.Facts)}}
+	noEval := node{audit: voter.audit, denied: []string{"eval"}}
+	down := node{state: cluster.NodeState{Err: errors.New("connection refused")}}
+	for name, third := range map[string]node{"voter": voter, "without EVAL": noEval, "down": down} {
+		r, err := Plan{}.judge([]node{voter, noEval, third})
+		if err != nil || (r.ReleaseFault == nil) != (name == "voter") {
+			t.Errorf("third node %s: got %+v, %v", name, r, err)
+		}
+	}
+}
+
 func TestComparisonDoesNotWaitForNodeWithoutUptime(t *testing.T) {
 	n := quarantined(32)
 	n.audit.QuarantineCause = locknode.CauseNewVoter
