@@ -65,8 +65,8 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 			strictFix = "make sure that an old master stops accepting writes, or " + noReplicas
 		}
 		add(Warning, "does not report whether it has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
-	case f.Discovery == "" && f.Replicas == 0, isOnlyMember(f):
-		return // no replica can replace it
+	case isIrreplaceable(f):
+		return
 	case !r.Strict && f.Discovery != "":
 		add(Warning, "fails over to replicas, so two clients could hold the same lock: %s", strictFix)
 	case !r.Strict:
@@ -74,8 +74,8 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 	case f.Server == "keydb" && !timesOut:
 		add(Warning, "runs KeyDB, whose scripts ignore min-replicas-to-write, so a failover during a partition could give a lock two holders: %s", noReplicas)
 	case f.ClusterShards == 1 && !f.NeedsReplicas:
-		add(Warning, "is the master of its cluster's only shard, so it keeps accepting writes in a partition, and a takeover could give a lock two holders: "+
-			"run two replicas, and set min-replicas-to-write 1 on all members (%s); or %s", oneReplicaCost, noReplicas)
+		add(Warning, "is the master of its cluster's only shard, so it keeps accepting writes in a partition, and a replica's takeover could give a lock two holders: "+
+			"run two replicas, and set min-replicas-to-write 1 on all members (%s), with min-replicas-max-lag above 0; or %s", oneReplicaCost, noReplicas)
 	case !f.Cluster && !f.NeedsReplicas:
 		add(Warning, "keeps accepting writes if a partition separates it from its replicas, so a failover could give a lock two holders: "+
 			"set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", noReplicas)
@@ -98,10 +98,11 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 // oneReplicaCost explains why a cluster of one shard needs a second replica.
 const oneReplicaCost = "with one replica, that setting stops all writes after a takeover"
 
-// isOnlyMember reports whether the node is known to be a whole cluster. Any other member
-// may be a replica that is cut off, which the node does not count.
-func isOnlyMember(f *node.Facts) bool {
-	return f.ClusterNodes == 1 && f.Replicas == 0 && !slices.Contains(f.Unreported, "connected_slaves")
+// isIrreplaceable reports whether the node seems to have no replica that could replace it.
+func isIrreplaceable(f *node.Facts) bool {
+	unknown := slices.Contains(f.Unreported, "connected_slaves") || slices.Contains(f.Unreported, redisfacts.AbsentReplicas)
+	alone := f.Discovery == "" || f.ClusterShards == 1 || f.ClusterNodes == 1
+	return alone && f.Replicas == 0 && !unknown
 }
 
 // isolationSetting returns the setting that limits how long a master accepts writes in

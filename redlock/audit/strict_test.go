@@ -75,12 +75,12 @@ func TestJudgeChecksClusterOfOneShard(t *testing.T) {
 		isolation         float64
 		want              []string
 	}{
-		"one node":        {1, 0, false, 0, nil},
-		"defaults":        {3, 2, false, 0, []string{unbounded}},
-		"replica cut off": {2, 0, false, 0, []string{unbounded}},
-		"as advised":      {3, 2, true, 12, []string{bounded}},
-		"one replica":     {2, 1, true, 12, []string{bounded, "note n2: has min-replicas-to-write set; with one replica"}},
-		"CONFIG denied":   {3, 2, true, 0, []string{"warning n2: does not report min-replicas-max-lag"}},
+		"one node":      {1, 0, false, 0, nil},
+		"defaults":      {3, 2, false, 0, []string{unbounded}},
+		"empty master":  {2, 0, false, 0, nil},
+		"as advised":    {3, 2, true, 12, []string{bounded}},
+		"one replica":   {2, 1, true, 12, []string{bounded, "note n2: has min-replicas-to-write set; with one replica"}},
+		"CONFIG denied": {3, 2, true, 0, []string{"warning n2: does not report min-replicas-max-lag"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, r := goodNodes(3), defaultRules

@@ -41,7 +41,8 @@ type Facts struct {
 	Loading bool `json:"loading,omitempty"`
 	// Unreported lists the fields that are missing from the node's reply to INFO,
 	// among uptime_in_seconds, connected_slaves and maxmemory. For these, zero is
-	// a meaningful value too.
+	// a meaningful value too. With Config.Strict, it also lists disconnected_slaves if
+	// the master of a cluster's only shard may have replicas, but none is connected.
 	Unreported []string `json:"unreported,omitempty"`
 
 	// MaxMemory is the node's memory limit in bytes, or zero for no limit.

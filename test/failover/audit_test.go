@@ -79,6 +79,25 @@ func TestAuditAcceptsClusterOfOneNode(t *testing.T) {
 	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
 }
 
+func TestAuditTellsAbsentReplicaFromEmptyMaster(t *testing.T) {
+	ctx := scenario(t)
+	c := startCluster(ctx, t, redisproc.ClusterOptions{Shards: 2, Empty: 1, NodeTimeout: never})
+	master, replica := c.Members()[0], c.Members()[2]
+	admin, id := connect(t, master), connect(t, replica).ClusterMyID(ctx).Val()
+	n := fromURL(t, "redis+cluster://"+master.Addr())
+	provision(ctx, t, patientConfig(), n)
+	must(t, replica.Kill())
+	poll.NoError(ctx, t, func() error {
+		if count := replicationInfo(ctx, admin, "connected_slaves"); count != "0" {
+			return fmt.Errorf("%s replicas are connected", count)
+		}
+		return nil
+	})
+	checkFindings(ctx, t, patientConfig(), n, redlock.Warning, "min-replicas-to-write 1")
+	must(t, admin.ClusterForget(ctx, id).Err())
+	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
+}
+
 func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
 	ctx := scenario(t)
 	const nodeTimeout = 2 * time.Second
@@ -91,7 +110,7 @@ func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
 	must(t, c.Isolate(ctx, old))
 	must(t, connect(t, next).Do(ctx, "cluster", "failover", "takeover").Err())
 	first := acquireOn(ctx, t, cfg, next)
-	second, err := newLocker(t, cfg, n).Acquire(ctx, "k")
+	second, err := newLocker(t, cfg, fromURL(t, old.Addr())).Acquire(ctx, "k") // n may find either master
 	must(t, err)
 	wantTwoHolders(t, first, second)
 
@@ -100,7 +119,7 @@ func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
 	}
 	admin := connect(t, old)
 	poll.NoError(ctx, t, func() error { return checkRejectsWrites(ctx, admin, "NOREPLICAS") })
-	n = fromURL(t, "redis+cluster://"+next.Addr())
+	n = fromURL(t, next.Addr())
 	lockOnce(ctx, t, newLocker(t, cfg, n))
 	checkFindings(ctx, t, cfg, n, redlock.Warning, "for 12s", "min-replicas-max-lag")
 }

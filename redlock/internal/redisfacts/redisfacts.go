@@ -14,6 +14,9 @@ import (
 // once a second.
 const ReplicaCheckDelay = 2 * time.Second
 
+// AbsentReplicas is the entry of [node.Facts.Unreported] for replicas that INFO does not count.
+const AbsentReplicas = "disconnected_slaves"
+
 // StopsInMinority reports whether cluster-node-timeout stops the node once it is cut off.
 // The only master of a cluster is its own majority.
 func StopsInMinority(f *node.Facts) bool { return f.Cluster && f.ClusterShards != 1 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -109,7 +110,35 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 		set[s] = value
 	}
 	readConfig(f, set)
+	return c.queryAbsentReplicas(ctx, f)
+}
+
+// queryAbsentReplicas records in f whether the master of a cluster's only shard may be cut
+// off from all its replicas. The other members may also be masters without slots.
+func (c *redisConn) queryAbsentReplicas(ctx context.Context, f *node.Facts) error {
+	unclear := f.ClusterShards == 1 && f.ClusterNodes > 1 && f.Replicas == 0 && !c.peer.Replica
+	if !unclear || c.mode != lockmode.Strict {
+		return nil
+	}
+	members, err := c.conn.ClusterNodes(ctx).Result()
+	if err != nil && !rediserr.Is(err) {
+		return err
+	}
+	if err != nil || listsOwnReplica(members) {
+		f.Unreported = append(f.Unreported, redisfacts.AbsentReplicas)
+	}
 	return nil
+}
+
+// listsOwnReplica reports whether a reply to CLUSTER NODES has a replica of its sender.
+func listsOwnReplica(members string) bool {
+	for line := range strings.Lines(members) {
+		// A line has a member's ID, address, flags and master's ID.
+		if fields := strings.Fields(line); len(fields) > 2 && strings.Contains(fields[2], "myself") {
+			return strings.Contains(members, " "+fields[0]+" ")
+		}
+	}
+	return true // unknown
 }
 
 // readConfig fills in f from the results of CONFIG GET. For appendonly, INFO
