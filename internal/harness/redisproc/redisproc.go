@@ -121,7 +121,7 @@ func startServer(ctx context.Context, o Options, m memberOptions) (*Server, erro
 	}
 	dir, err := os.MkdirTemp(o.Dir, "redisproc-")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("create the server's directory, by default in TMPDIR: %w", err)
 	}
 	s := &Server{binary: binary, args: o.Args, port: o.Port, dir: dir, memberOptions: m}
 	maxPort := 32767 // the bus, too, must stay below the ephemeral range

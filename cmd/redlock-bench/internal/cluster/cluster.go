@@ -143,6 +143,8 @@ type NodeState struct {
 	Keys   []string // lock keys under the inspected prefix
 	Err    error    // why the inspection failed
 
+	ShortestTTL time.Duration // among Keys, or zero if none is known
+
 	auxiliary []string // keys that may outlive their locks; see Keys
 }
 
@@ -150,6 +152,12 @@ type NodeState struct {
 // their keys that start with prefix. The results are in the order of the nodes. If one
 // is a whole Redis Cluster, prefix must have a hash tag.
 func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
+	return c.Reinspect(ctx, prefix, nil)
+}
+
+// Reinspect is like Inspect, but does not wait again for a node that failed in earlier, which
+// is nil or a result of Inspect.
+func (c *Cluster) Reinspect(ctx context.Context, prefix string, earlier []NodeState) []NodeState {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	all := cli.ListNodes(c.URLs)
@@ -157,6 +165,9 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	errs := cli.FanOut(len(all), func(i int) error {
 		s := &found[i]
 		s.URL = all[i].String()
+		if earlier != nil && earlier[i].Err != nil {
+			return earlier[i].Err
+		}
 		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 		defer cancel()
 		d, err := c.NewMasterClient(connectCtx, all[i], prefix)
@@ -173,7 +184,7 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 		case err != nil:
 			return c.connector.Explain(err, all[i].URL, d.Options())
 		}
-		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix+all[i].Shard.Tag)
+		s.Keys, s.auxiliary, s.ShortestTTL, err = scanKeys(ctx, d, prefix+all[i].Shard.Tag)
 		for j, key := range s.Keys {
 			s.Keys[j], _ = all[i].Shard.RemoveTag(key)
 		}

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -20,9 +22,16 @@ const KeyRoot = "redlock-bench:"
 // of Config.Fair. One of the last three counts as a lock if it never expires. Marker
 // keys are omitted.
 func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, err error) {
+	locks, auxiliary, _, err = scanKeys(ctx, d, prefix)
+	return locks, auxiliary, err
+}
+
+// scanKeys is like Keys, but also returns the shortest TTL among the locks, or zero if none
+// is known.
+func scanKeys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, shortest time.Duration, err error) {
 	found, auxiliary, err := d.Keys(ctx, prefix)
 	if err != nil {
-		return found, auxiliary, err
+		return found, auxiliary, 0, err
 	}
 	for keys := range slices.Chunk(found, 1000) {
 		pipe := d.Pipeline()
@@ -40,10 +49,13 @@ func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary 
 			expires := err == nil && ttls[i].Err() == nil && ttls[i].Val() != -1
 			if expires && (key == prefix+keyname.Flag || keyname.QueueOwner(key) != "" || value == string(node.Reserved)) {
 				auxiliary = append(auxiliary, key)
-			} else {
-				locks = append(locks, key)
+				continue
+			}
+			locks = append(locks, key)
+			if ttl := ttls[i].Val(); ttl > 0 {
+				shortest = min(ttl, cmp.Or(shortest, ttl))
 			}
 		}
 	}
-	return locks, auxiliary, nil
+	return locks, auxiliary, shortest, nil
 }

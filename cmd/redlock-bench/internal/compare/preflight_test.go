@@ -15,8 +15,9 @@ func TestPeersNeedNoIndependentOrIdentifiedServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	databases := urls[0] + "/0," + urls[0] + "/1," + urls[0] + "/2"
-	for _, nodes := range []string{databases, urls[1]} {
-		for with, usable := range map[string]bool{"redsync,redislock": true, "redsync,quorumlock": false} {
+	repeated := urls[0] + "," + urls[0] + "/0"
+	for _, nodes := range []string{databases, urls[1], repeated} {
+		for with, usable := range map[string]bool{"redsync,redislock": nodes != repeated, "redsync,quorumlock": false} {
 			s, err := parseCompare([]string{"-modes", "uncontended", "-with", with, "-nodes", nodes})
 			if err != nil {
 				t.Fatal(err)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -93,7 +95,7 @@ const auditTries = 3
 func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.NodeState) (*redlock.Report, error) {
 	audit := redlock.Audit
 	onlyPeers := p.Comparison && p.Config.BestEffort
-	if onlyPeers {
+	if onlyPeers && !repeatsDatabase(c.URLs) {
 		audit = auditSeparately
 	}
 	for try := 1; ; try++ {
@@ -115,6 +117,19 @@ func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.Nod
 			return report, nil
 		}
 	}
+}
+
+// repeatsDatabase reports whether two of urls name the same database of one server, which no
+// library can count twice.
+func repeatsDatabase(urls []string) bool {
+	seen := map[string]bool{}
+	for _, url := range urls {
+		if opts, err := redis.ParseURL(url); err == nil {
+			url = fmt.Sprint(opts.Addr, "/", opts.DB)
+		}
+		seen[url] = true
+	}
+	return len(seen) < len(urls)
 }
 
 // auditSeparately audits each node as if it were the only one. Other libraries do not share

@@ -33,7 +33,7 @@ var compareEdits = []string{
 // sets that to the TTL, which tolerates no overlap of two masters whatever their settings.
 var overlapAdvice = regexp.MustCompile(`(raise Config\.MaxTTL to|make sure that the setting is at most) .*`)
 
-const overlapFix = "avoid a failover during this run, which shortens the quarantine to start sooner; " +
+const overlapFix = "this run uses a short quarantine, so avoid a failover during it; " +
 	"to check your clients' settings, run doctor -strict"
 
 // reword adapts a finding of the audit to the user of a benchmark.

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"time"
 
@@ -26,6 +27,9 @@ func parseDrill(args []string) (settings, error) {
 	fs.StringVar(&s.schedule, "fault", "", "")
 	named := fs.String("preset", "minority", "")
 	given, err := cli.ParseFlags(fs, args)
+	if extra, ok := errors.AsType[cli.ArgError](err); ok && s.schedule != "" && timedFault.MatchString(extra.Arg) {
+		return s, errors.New("flag -fault: separate faults with commas and no spaces, as in kill:2@3s,heal@6s")
+	}
 	if err != nil {
 		return s, err
 	}
@@ -55,6 +59,9 @@ func parseDrill(args []string) (settings, error) {
 	return s, errors.Join(cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2),
 		cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
 }
+
+// timedFault matches an entry of a schedule, but not a URL.
+var timedFault = regexp.MustCompile(`^[^/]+@\d`)
 
 // buildPlan parses and validates s.schedule and stores the result in s.plan.
 // Unless lengthGiven is set, it also derives s.length from the plan.

@@ -468,6 +468,7 @@ func TestParseDrillExpandsPresets(t *testing.T) {
 
 func TestParseDrillExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
+		"-fault kill:2@3s heal@6s":         `separate faults with commas`,
 		"-fault kil:2@3s":                  `flag -fault: "kil:2@3s": unknown fault "kil"`,
 		"-fault kill:4@3s,kill:2@4s":       `flag -fault: "kill:2@4s": cannot fault 2 nodes: only 1 of 5 healthy at that time`,
 		"-fault kill:2@3s -d 3s":           `flag -fault: "kill:2@3s": time 3s must be less than -d 3s`,

@@ -8,7 +8,6 @@ import (
 	"io"
 	"iter"
 	"os"
-	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
@@ -75,9 +74,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
 	if s.isDrill() && err == nil {
-		awaitCleanup(ctx, c, prefix, reconnectTime)
+		on.awaitCleanup(ctx, reconnectTime, 0)
 	} else if err == nil {
-		awaitCleanup(after, c, prefix, s.cleanupTime())
+		on.awaitCleanup(ctx, s.cleanupTime(), s.cleanupTime())
 	}
 	closing := load.CloseAll(after, on.lockers)
 	var markersLeft []error
@@ -104,29 +103,6 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, fmt.Errorf("the -history file is incomplete: %w", err)
 	}
 	return r, recordingError(rec.holds.Err())
-}
-
-// reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
-const reconnectTime = 2 * time.Second
-
-// cleanupTime returns how long a run's releases get to reach slow nodes. It is well below the
-// TTL, or a leaked lock would expire before the check.
-func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTimeout) }
-
-// awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
-// would leave a minority's keys to expire, and the check would report them.
-func awaitCleanup(ctx context.Context, c *cluster.Cluster, prefix string, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for ctx.Err() == nil {
-		if keys, _ := cluster.Leftovers(c.Inspect(ctx, prefix)); len(keys) == 0 {
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
 }
 
 // applyLoad adds the lockers to on, waits for a quorum if necessary and runs the

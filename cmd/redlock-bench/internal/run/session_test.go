@@ -236,6 +236,23 @@ func TestRunAwaitsLateRelease(t *testing.T) {
 	}
 }
 
+func TestCleanupDoesNotWaitForLeakToExpire(t *testing.T) {
+	s, text := testSession(t, "embedded:1")
+	s.load = func(ctx context.Context, on testbed, _ *recording, _ *report) error {
+		client := nodes.Client(strings.TrimPrefix(on.URLs[0], "redis://"))
+		defer client.Close()
+		err := client.Set(ctx, on.prefix+"leak", "token", time.Minute).Err()
+		on.awaitCleanup(ctx, time.Hour, time.Hour)
+		if client.Del(ctx, on.prefix+"leak").Val() != 1 {
+			t.Error("the leak expired during the wait")
+		}
+		return err
+	}
+	if _, err := s.run(t.Context()); err != nil {
+		t.Errorf("error %v:\n%s", err, text)
+	}
+}
+
 func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:3", "-ttl", "1s")
 	if wait := s.cleanupTime(); wait > s.ttl/4 {
