@@ -71,6 +71,8 @@ func parseExec(args []string) (s execSettings, err error) {
 	}
 	var hasKey bool
 	switch s.key, hasKey, err = cli.ParseFlagsAndKey(fs, args); {
+	case errors.Is(err, cli.ErrDetachedBool) && len(s.command) == 0: // the "value" may be the key
+		return s, errExecSyntax
 	case err != nil:
 		return s, err
 	case !hasKey || len(s.command) == 0:

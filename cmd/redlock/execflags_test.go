@@ -49,6 +49,7 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"sh script":                        "want one KEY, then --",
 		"k ls -l":                          "want one KEY, then --",
 		"redis://:hunter2@h k -- ls":       "want one KEY, then --",
+		"-v 1 echo hi":                     "want one KEY, then --",
 		"-fair true k -- ls":               "write -fair or -fair=true",
 		"k -fair false -- ls":              "write -fair=false",
 		"-wait 30 k -- ls":                 "the unit is missing: for seconds, write 30s",

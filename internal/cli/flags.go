@@ -50,6 +50,9 @@ func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, err
 	return key, false, cmp.Or(keyErr, checkDetachedBool(fs, rest))
 }
 
+// ErrDetachedBool marks the error for arguments such as "-fair true".
+var ErrDetachedBool = errors.New("takes no separate value")
+
 // checkDetachedBool returns an error if fs stopped parsing args at what looks like the
 // value of a boolean flag, as in "-fair true".
 func checkDetachedBool(fs *flag.FlagSet, args []string) error {
@@ -66,9 +69,9 @@ func checkDetachedBool(fs *flag.FlagSet, args []string) error {
 	}
 	switch strings.ToLower(fs.Arg(0)) {
 	case "true", "1", "yes", "on":
-		return fmt.Errorf("flag -%s takes no separate value: write -%[1]s or -%[1]s=true", f.Name)
+		return fmt.Errorf("flag -%s %w: write -%[1]s or -%[1]s=true", f.Name, ErrDetachedBool)
 	case "false", "0", "no", "off":
-		return fmt.Errorf("flag -%s takes no separate value: write -%[1]s=false", f.Name)
+		return fmt.Errorf("flag -%s %w: write -%[1]s=false", f.Name, ErrDetachedBool)
 	}
 	return nil
 }

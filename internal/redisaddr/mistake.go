@@ -10,8 +10,8 @@ const unusualSpacePattern = `(?:[^\PZ ]|\p{Cf})`
 
 var (
 	// freeText matches the parts of an entry that may contain a password or a file name.
-	freeText     = regexp.MustCompile(`(?s)^unix:.*|^[^?]*@|\?.*`)
-	variable     = regexp.MustCompile(`\$[\w{(]|^%\w+%`)
+	freeText     = regexp.MustCompile(`(?is)^unix:.*|^[^?]*@|[?=].*|//:.*`)
+	variable     = regexp.MustCompile(`\$[{(]|(?:^|\W)\$\w|^%\w+%`)
 	unusualSpace = regexp.MustCompile(unusualSpacePattern)
 	joinedURL    = regexp.MustCompile(unusualSpacePattern + urlStartPattern)
 	portOnly     = regexp.MustCompile(`^:?\d+$`)
@@ -45,7 +45,7 @@ func explainMistake(entry string, err error) error {
 		return mistakeError{err, "missing host: write host:port for each node, and check for an unset variable"}
 	case yamlList.MatchString(entry):
 		return mistakeError{err, "YAML lists are not supported: write a:6379,b:6379"}
-	case yamlKey.MatchString(entry):
+	case yamlKey.MatchString(entry) && errors.Is(err, ErrScheme):
 		return mistakeError{err, "missing port, or a YAML key: write a:6379,b:6379"}
 	}
 	return err

@@ -14,8 +14,10 @@ func TestParseNamesCommonMistakes(t *testing.T) {
 		"no-break space":      {"a:1\u00a0b:2", "a:1,\u202fb:2", "redis://:secret@a:1\u00a0redis://:secret@b:2"},
 
 		// A password is not the cause, whatever it contains.
-		"unsupported scheme": {"http://:$secret\u00a0@a", ":1$secret@a:1", "[::1]"},
-		"invalid port":       {"redis://:$secret@a:x", "redis://a:x?master_name=m&password=@${secret}\u00a0x"},
+		"unsupported scheme": {"http://:$secret\u00a0@a", ":1$secret@a:1", "[::1]", "a:1,password=$secret"},
+		"socket path":        {"unix:"},
+		"URL option":         {"UNIX:///$a?x=1"},
+		"invalid port":       {"redis://:$secret@a:x", "redis://:$secret", "redis://u:a$secret", "redis://a:x?master_name=m&password=@${secret}\u00a0x"},
 	} {
 		for _, list := range lists {
 			_, err := Parse(list)
