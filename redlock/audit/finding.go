@@ -93,6 +93,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 	for _, o := range []struct{ command, without string }{
 		{"client|id", "dropped connections cause extra cleanup traffic"},
 		{"client|kill", "dropped connections cause extra cleanup traffic"},
+		{"cluster|nodes", "the audit cannot see a disconnected replica, whose takeover could give a lock two holders"},
 		{"time", "its clock cannot be checked"},
 	} {
 		severity := Note

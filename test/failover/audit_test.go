@@ -96,6 +96,9 @@ func TestAuditTellsAbsentReplicaFromEmptyMaster(t *testing.T) {
 	checkFindings(ctx, t, patientConfig(), n, redlock.Warning, "min-replicas-to-write 1")
 	must(t, admin.ClusterForget(ctx, id).Err())
 	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
+	must(t, admin.Do(ctx, "acl", "setuser", "default", "-cluster", "+cluster|info", "+cluster|slots").Err())
+	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
+	checkFindings(ctx, t, patientConfig(), n, redlock.Note, "disconnected replica", "+cluster|nodes")
 }
 
 func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {

@@ -124,7 +124,9 @@ func (c *redisConn) queryAbsentReplicas(ctx context.Context, f *node.Facts) erro
 	if err != nil && !rediserr.Is(err) {
 		return err
 	}
-	if err != nil || listsOwnReplica(members) {
+	if rediserr.RejectsCommand(err) {
+		recordRejection(f, "cluster|nodes", rediserr.Of(err))
+	} else if listsOwnReplica(members) {
 		f.Unreported = append(f.Unreported, redisfacts.AbsentReplicas)
 	}
 	return nil
