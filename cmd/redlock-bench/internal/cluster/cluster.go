@@ -25,7 +25,7 @@ import (
 const (
 	// ConnectTimeout limits the time to connect to a node and identify it.
 	ConnectTimeout = 3 * time.Second
-	// inspectTimeout limits Inspect. It is enough to scan many millions of keys.
+	// inspectTimeout limits the scan of a node. It is enough for many millions of keys.
 	inspectTimeout = 30 * time.Second
 )
 
@@ -152,48 +152,47 @@ type NodeState struct {
 // their keys that start with prefix. The results are in the order of the nodes. If one
 // is a whole Redis Cluster, prefix must have a hash tag.
 func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
-	return c.Reinspect(ctx, prefix, nil)
-}
-
-// Reinspect is like Inspect, but does not wait again for a node that failed in earlier, which
-// is nil or a result of Inspect.
-func (c *Cluster) Reinspect(ctx context.Context, prefix string, earlier []NodeState) []NodeState {
-	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
 	all := cli.ListNodes(c.URLs)
 	found := make([]NodeState, len(all))
-	errs := cli.FanOut(len(all), func(i int) error {
-		s := &found[i]
-		s.URL = all[i].String()
-		if earlier != nil && earlier[i].Err != nil {
-			return earlier[i].Err
-		}
-		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
-		defer cancel()
-		d, err := c.NewMasterClient(connectCtx, all[i], prefix)
-		if err != nil {
-			return err
-		}
-		defer d.Close()
-		s.Server, err = d.Name(connectCtx)
-		switch denied := deniesInfo(err); {
-		case denied && c.AllowUnidentified:
-			s.Server = "unknown server"
-		case denied:
-			return fmt.Errorf("%w (%w)", err, ErrUnidentified)
-		case err != nil:
-			return c.connector.Explain(err, all[i].URL, d.Options())
-		}
-		s.Keys, s.auxiliary, s.ShortestTTL, err = scanKeys(ctx, d, prefix+all[i].Shard.Tag)
-		for j, key := range s.Keys {
-			s.Keys[j], _ = all[i].Shard.RemoveTag(key)
-		}
-		return err
+	cli.FanOut(len(all), func(i int) error {
+		found[i] = c.InspectNode(ctx, all[i], prefix)
+		return nil
 	})
-	for i, err := range errs {
-		found[i].Err = err
-	}
 	return found
+}
+
+// InspectNode is like Inspect, for one node.
+func (c *Cluster) InspectNode(ctx context.Context, n cli.Node, prefix string) NodeState {
+	s := NodeState{URL: n.String()}
+	s.Err = c.fillState(ctx, n, prefix, &s)
+	return s
+}
+
+func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *NodeState) error {
+	connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	defer cancel()
+	d, err := c.NewMasterClient(connectCtx, n, prefix)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	defer context.AfterFunc(ctx, func() { d.Close() })() // a read honors only the deadline of ctx
+	s.Server, err = d.Name(connectCtx)
+	switch denied := deniesInfo(err); {
+	case denied && c.AllowUnidentified:
+		s.Server = "unknown server"
+	case denied:
+		return fmt.Errorf("%w (%w)", err, ErrUnidentified)
+	case err != nil:
+		return c.connector.Explain(err, n.URL, d.Options())
+	}
+	scanCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	s.Keys, s.auxiliary, s.ShortestTTL, err = scanKeys(scanCtx, d, prefix+n.Shard.Tag)
+	for j, key := range s.Keys {
+		s.Keys[j], _ = n.Shard.RemoveTag(key)
+	}
+	return err
 }
 
 // deniesInfo reports whether err rejects INFO itself, rather than a command that precedes it

@@ -15,7 +15,7 @@ func TestPeersNeedNoIndependentOrIdentifiedServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	databases := urls[0] + "/0," + urls[0] + "/1," + urls[0] + "/2"
-	repeated := urls[0] + "," + urls[0] + "/0"
+	repeated := urls[0] + "," + strings.Replace(urls[0], "127.0.0.1", "localhost", 1) + "/0"
 	for _, nodes := range []string{databases, urls[1], repeated} {
 		for with, usable := range map[string]bool{"redsync,redislock": nodes != repeated, "redsync,quorumlock": false} {
 			s, err := parseCompare([]string{"-modes", "uncontended", "-with", with, "-nodes", nodes})

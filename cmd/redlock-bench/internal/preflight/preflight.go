@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -93,17 +91,12 @@ const auditTries = 3
 
 // audit audits the nodes of c, whose inspection has returned found.
 func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.NodeState) (*redlock.Report, error) {
-	audit := redlock.Audit
-	onlyPeers := p.Comparison && p.Config.BestEffort
-	if onlyPeers && !repeatsDatabase(c.URLs) {
-		audit = auditSeparately
-	}
 	for try := 1; ; try++ {
 		nodes, err := admin.ParseNodes(c.URLs, p.Nodes.Certificates)
 		if err != nil {
 			return nil, err
 		}
-		report, err := audit(ctx, nodes, p.Config)
+		report, err := p.auditOnce(ctx, nodes, c.URLs)
 		if ctx.Err() != nil {
 			return nil, interruption(ctx)
 		}
@@ -117,45 +110,6 @@ func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.Nod
 			return report, nil
 		}
 	}
-}
-
-// repeatsDatabase reports whether two of urls name the same database of one server, which no
-// library can count twice.
-func repeatsDatabase(urls []string) bool {
-	seen := map[string]bool{}
-	for _, url := range urls {
-		if opts, err := redis.ParseURL(url); err == nil {
-			url = fmt.Sprint(opts.Addr, "/", opts.DB)
-		}
-		seen[url] = true
-	}
-	return len(seen) < len(urls)
-}
-
-// auditSeparately audits each node as if it were the only one. Other libraries do not share
-// quorumlock's rules for a set, such as one vote per server.
-func auditSeparately(ctx context.Context, nodes []redlock.Node, cfg redlock.Config) (*redlock.Report, error) {
-	reports := make([]*redlock.Report, len(nodes))
-	errs := cli.FanOut(len(nodes), func(i int) (err error) {
-		reports[i], err = redlock.Audit(ctx, nodes[i:i+1], cfg)
-		return err
-	})
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
-	}
-	var merged redlock.Report
-	for i, r := range reports {
-		n := r.Nodes[0]
-		n.Node = fmt.Sprint("node ", i+1) // a server's databases have the same name
-		merged.Nodes = append(merged.Nodes, n)
-		for _, f := range r.Findings {
-			if f.Node != "" {
-				f.Node = n.Node
-				merged.Findings = append(merged.Findings, f)
-			}
-		}
-	}
-	return &merged, nil
 }
 
 // judge returns the result for nodes, or an error if too few of them are usable.

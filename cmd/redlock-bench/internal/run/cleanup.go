@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -19,14 +18,23 @@ func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTim
 
 // awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
 // would leave a minority's keys to expire, and the check would report them. It stops early
-// if a lock expires within margin, because that expiry would look like a release.
-func (on testbed) awaitCleanup(ctx context.Context, limit, margin time.Duration) {
+// if a lock's TTL is below overdue, because that lock could expire before the check.
+func (on testbed) awaitCleanup(ctx context.Context, limit, overdue time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	expiresSoon := func(s cluster.NodeState) bool { return s.ShortestTTL > 0 && s.ShortestTTL < margin }
+	all := cli.ListNodes(on.URLs)
+	found := make([]cluster.NodeState, len(all))
 	for ctx.Err() == nil {
-		found := on.Reinspect(ctx, on.prefix, on.checked.Nodes)
-		if keys, _ := cluster.Leftovers(found); len(keys) == 0 || slices.ContainsFunc(found, expiresSoon) {
+		cli.FanOut(len(all), func(i int) error {
+			if on.checked.Nodes[i].Err == nil { // do not wait for a node that was down before the load
+				found[i] = on.InspectNode(ctx, all[i], on.prefix)
+			}
+			if ttl := found[i].ShortestTTL; ttl > 0 && ttl < overdue {
+				cancel()
+			}
+			return nil
+		})
+		if keys, _ := cluster.Leftovers(found); len(keys) == 0 {
 			return
 		}
 		clock.Sleep(ctx, clock.System{}, 50*time.Millisecond)

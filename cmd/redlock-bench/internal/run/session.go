@@ -76,7 +76,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	if s.isDrill() && err == nil {
 		on.awaitCleanup(ctx, reconnectTime, 0)
 	} else if err == nil {
-		on.awaitCleanup(ctx, s.cleanupTime(), s.cleanupTime())
+		on.awaitCleanup(ctx, s.cleanupTime(), s.ttl-s.hold-s.cleanupTime())
 	}
 	closing := load.CloseAll(after, on.lockers)
 	var markersLeft []error
