@@ -232,11 +232,7 @@ func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
 	t.Parallel()
 	redisproc.Require(t)
 	for _, command := range []string{"EVAL", "EVALSHA", "MGET"} {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--rename-command", command, "hidden"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--rename-command", command, "hidden"}})
 		bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(shortRun+" -durable", "redis://"+s.Addr())...)
 	}
 }

@@ -25,7 +25,7 @@ import (
 const (
 	// ConnectTimeout limits the time to connect to a node and identify it.
 	ConnectTimeout = 3 * time.Second
-	// inspectTimeout limits the scan of a node. It is enough for many millions of keys.
+	// inspectTimeout limits Inspect. It is enough to scan many millions of keys.
 	inspectTimeout = 30 * time.Second
 )
 
@@ -169,6 +169,8 @@ func (c *Cluster) InspectNode(ctx context.Context, n cli.Node, prefix string) No
 }
 
 func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *NodeState) error {
+	scanCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
 	connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	d, err := c.NewMasterClient(connectCtx, n, prefix)
@@ -186,8 +188,6 @@ func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *N
 	case err != nil:
 		return c.connector.Explain(err, n.URL, d.Options())
 	}
-	scanCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
 	s.Keys, s.auxiliary, s.ShortestTTL, err = scanKeys(scanCtx, d, prefix+n.Shard.Tag)
 	for j, key := range s.Keys {
 		s.Keys[j], _ = n.Shard.RemoveTag(key)

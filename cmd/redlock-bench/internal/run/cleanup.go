@@ -19,14 +19,15 @@ func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTim
 // awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
 // would leave a minority's keys to expire, and the check would report them. It stops early
 // if a lock's TTL is below overdue, because that lock could expire before the check.
-func (on testbed) awaitCleanup(ctx context.Context, limit, overdue time.Duration) {
+func (s settings) awaitCleanup(ctx context.Context, on testbed, limit, overdue time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	all := cli.ListNodes(on.URLs)
 	found := make([]cluster.NodeState, len(all))
 	for ctx.Err() == nil {
 		cli.FanOut(len(all), func(i int) error {
-			if on.checked.Nodes[i].Err == nil { // do not wait for a node that was down before the load
+			staysDown := on.checked.Nodes[i].Err != nil && !s.isDrill() // a drill may have healed it
+			if !staysDown {
 				found[i] = on.InspectNode(ctx, all[i], on.prefix)
 			}
 			if ttl := found[i].ShortestTTL; ttl > 0 && ttl < overdue {

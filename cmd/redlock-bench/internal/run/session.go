@@ -74,9 +74,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
 	if s.isDrill() && err == nil {
-		on.awaitCleanup(ctx, reconnectTime, 0)
+		s.awaitCleanup(ctx, on, reconnectTime, 0)
 	} else if err == nil {
-		on.awaitCleanup(ctx, s.cleanupTime(), s.ttl-s.hold-s.cleanupTime())
+		s.awaitCleanup(ctx, on, s.cleanupTime(), s.ttl-s.hold-s.cleanupTime())
 	}
 	closing := load.CloseAll(after, on.lockers)
 	var markersLeft []error

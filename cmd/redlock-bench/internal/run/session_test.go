@@ -242,7 +242,7 @@ func TestCleanupDoesNotWaitForLeakToExpire(t *testing.T) {
 		client := nodes.Client(strings.TrimPrefix(on.URLs[0], "redis://"))
 		defer client.Close()
 		err := client.Set(ctx, on.prefix+"leak", "token", time.Minute).Err()
-		on.awaitCleanup(ctx, time.Hour, time.Hour)
+		s.awaitCleanup(ctx, on, time.Hour, time.Hour)
 		if client.Del(ctx, on.prefix+"leak").Val() != 1 {
 			t.Error("the leak expired during the wait")
 		}
