@@ -1,10 +1,12 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"bytes"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
 // sampleOrder returns a JSON order with several items and unsorted member
@@ -35,7 +37,7 @@ func BenchmarkCanonical(b *testing.B) {
 			var dst []byte
 			for b.Loop() {
 				var err error
-				if dst, err = Canonical(dst[:0], c.text, Limits{}); err != nil {
+				if dst, err = fingerprint.Canonical(dst[:0], c.text, fingerprint.Limits{}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -46,7 +48,7 @@ func BenchmarkCanonical(b *testing.B) {
 func BenchmarkJSON(b *testing.B) {
 	text := sampleOrder()
 	for name, key := range map[string][]byte{"plain": nil, "keyed": bytes.Repeat([]byte("k"), 32)} {
-		scheme, err := New(Config{Key: key})
+		scheme, err := fingerprint.New(fingerprint.Config{Key: key})
 		if err != nil {
 			b.Fatal(err)
 		}

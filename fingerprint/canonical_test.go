@@ -1,4 +1,4 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"bytes"
@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
 // canonical returns the canonical form of text, using the default limits.
 func canonical(t *testing.T, text string) string {
 	t.Helper()
-	out, err := Canonical(nil, []byte(text), Limits{})
+	out, err := fingerprint.Canonical(nil, []byte(text), fingerprint.Limits{})
 	if err != nil {
 		t.Fatalf("%.100q: %v", text, err)
 	}
@@ -49,7 +51,7 @@ func TestCanonicalForm(t *testing.T) {
 }
 
 func TestCanonicalAppends(t *testing.T) {
-	out, err := Canonical([]byte("before "), []byte(`{"b":[2,1],"a":1}`), Limits{})
+	out, err := fingerprint.Canonical([]byte("before "), []byte(`{"b":[2,1],"a":1}`), fingerprint.Limits{})
 	if want := `before {"a":1,"b":[2,1]}`; err != nil || string(out) != want {
 		t.Errorf("got %s, %v, want %s", out, err, want)
 	}
@@ -58,7 +60,7 @@ func TestCanonicalAppends(t *testing.T) {
 func TestCanonicalDoesNotModifyInput(t *testing.T) {
 	in := []byte(`{"b": "\u0041", "a": 1.50}`)
 	before := bytes.Clone(in)
-	if _, err := Canonical(nil, in, Limits{}); err != nil || !bytes.Equal(in, before) {
+	if _, err := fingerprint.Canonical(nil, in, fingerprint.Limits{}); err != nil || !bytes.Equal(in, before) {
 		t.Errorf("error %v; input was %s, is now %s", err, before, in)
 	}
 }
@@ -71,89 +73,89 @@ func TestCanonicalRejectsInvalidOrAmbiguousInput(t *testing.T) {
 		offset int
 		err    error
 	}{
-		{"", 0, ErrSyntax},
-		{"  ", 2, ErrSyntax},
-		{"\ufeff\ufeff{}", 3, ErrSyntax}, // only one byte order mark is skipped
-		{" \ufeff{}", 1, ErrSyntax},
-		{"\ufeff", 3, ErrSyntax},
-		{"\xff\xfe{\x00}\x00", 0, ErrSyntax}, // UTF-16
-		{"\xfe\xff\x00{\x00}", 0, ErrSyntax},
-		{"nul", 3, ErrSyntax},
-		{"nulL", 3, ErrSyntax},
-		{"True", 0, ErrSyntax},
-		{"NaN", 0, ErrSyntax},
-		{"Infinity", 0, ErrSyntax},
-		{"{} {}", 3, ErrSyntax},
-		{"1\x00", 1, ErrSyntax},
-		{"\x00", 0, ErrSyntax},
-		{"1 // one", 2, ErrSyntax},
-		{"'a'", 0, ErrSyntax},
-		{"[1,]", 3, ErrSyntax},
-		{"[,1]", 1, ErrSyntax},
-		{"[1 2]", 3, ErrSyntax},
-		{"[1", 2, ErrSyntax},
-		{"[1}", 2, ErrSyntax},
-		{"[\v1]", 1, ErrSyntax},
-		{"[\u00a01]", 1, ErrSyntax},
-		{`{"a":1,}`, 7, ErrSyntax},
-		{`{,"a":1}`, 1, ErrSyntax},
-		{`{a:1}`, 1, ErrSyntax},
-		{`{"a" 1}`, 5, ErrSyntax},
-		{`{"a":}`, 5, ErrSyntax},
-		{`{"a":1]`, 6, ErrSyntax},
-		{`{"a":1`, 6, ErrSyntax},
-		{`{"a":1 "b":2}`, 7, ErrSyntax},
-		{`"a`, 2, ErrSyntax},
-		{`"a\`, 3, ErrSyntax},
-		{"\"a\nb\"", 2, ErrSyntax},
-		{"\"a\x00b\"", 2, ErrSyntax},
-		{"\"a\\\nb\"", 3, ErrSyntax},
-		{`"ab\x41"`, 3, ErrSyntax},
-		{`"\'"`, 1, ErrSyntax},
-		{`"\u12"`, 1, ErrSyntax},
-		{`"\u12G4"`, 1, ErrSyntax},
-		{`"\U0041"`, 1, ErrSyntax},
-		{`"\u+041"`, 1, ErrSyntax},
-		{"01", 0, ErrSyntax},
-		{"-01", 1, ErrSyntax},
-		{"00", 0, ErrSyntax},
-		{"+1", 0, ErrSyntax},
-		{".5", 0, ErrSyntax},
-		{"5.", 2, ErrSyntax},
-		{"-", 1, ErrSyntax},
-		{"--1", 1, ErrSyntax},
-		{"1e", 2, ErrSyntax},
-		{"1e+", 3, ErrSyntax},
-		{"1e-+1", 3, ErrSyntax},
-		{"1.e1", 2, ErrSyntax},
-		{"0x10", 1, ErrSyntax},
-		{"1_000", 1, ErrSyntax},
-		{"1.2.3", 3, ErrSyntax},
-		{`{"a":1,"b":2,"a":1}`, 13, ErrDuplicate}, // even with equal values
-		{`{"a":1,"\u0061":2}`, 7, ErrDuplicate},
-		{`{"b":1,"a":[{"c":1,"d":2,"c":3}]}`, 25, ErrDuplicate},
-		{`{"":1,"":2}`, 6, ErrDuplicate},
-		{"\"a\xff\"", 2, ErrUnicode},
-		{"\"\xc0\xaf\"", 1, ErrUnicode},         // overlong encoding of /
-		{"\"\xed\xa0\x80\"", 1, ErrUnicode},     // a surrogate in UTF-8
-		{"\"\xf4\x90\x80\x80\"", 1, ErrUnicode}, // beyond U+10FFFF
-		{"\"ok\uFFFD\xe2\x82\"", 6, ErrUnicode}, // truncated sequence
-		{"{\"\x80\":1}", 2, ErrUnicode},
-		{`"\ud83d"`, 1, ErrUnicode},
-		{`"a\ude00"`, 2, ErrUnicode},
-		{`"\ude00\ud83d"`, 1, ErrUnicode}, // reversed surrogate pair
-		{`"\ud83d\ud83d"`, 1, ErrUnicode},
-		{`"\ud83dx\ude00"`, 1, ErrUnicode},
-		{`"\ud83d\u0041"`, 1, ErrUnicode},
-		{`"\ud83d\n"`, 1, ErrUnicode},
-		{`"\ud83d__de00"`, 1, ErrUnicode},
-		{`"\ud83d\nude00"`, 1, ErrUnicode},
-		{`"\ud83d\ude0"`, 1, ErrUnicode},
-		{`{"\ud800":1,"\ud801":2}`, 2, ErrUnicode},
-		{"\xff", 0, ErrSyntax}, // outside of strings
+		{"", 0, fingerprint.ErrSyntax},
+		{"  ", 2, fingerprint.ErrSyntax},
+		{"\ufeff\ufeff{}", 3, fingerprint.ErrSyntax}, // only one byte order mark is skipped
+		{" \ufeff{}", 1, fingerprint.ErrSyntax},
+		{"\ufeff", 3, fingerprint.ErrSyntax},
+		{"\xff\xfe{\x00}\x00", 0, fingerprint.ErrSyntax}, // UTF-16
+		{"\xfe\xff\x00{\x00}", 0, fingerprint.ErrSyntax},
+		{"nul", 3, fingerprint.ErrSyntax},
+		{"nulL", 3, fingerprint.ErrSyntax},
+		{"True", 0, fingerprint.ErrSyntax},
+		{"NaN", 0, fingerprint.ErrSyntax},
+		{"Infinity", 0, fingerprint.ErrSyntax},
+		{"{} {}", 3, fingerprint.ErrSyntax},
+		{"1\x00", 1, fingerprint.ErrSyntax},
+		{"\x00", 0, fingerprint.ErrSyntax},
+		{"1 // one", 2, fingerprint.ErrSyntax},
+		{"'a'", 0, fingerprint.ErrSyntax},
+		{"[1,]", 3, fingerprint.ErrSyntax},
+		{"[,1]", 1, fingerprint.ErrSyntax},
+		{"[1 2]", 3, fingerprint.ErrSyntax},
+		{"[1", 2, fingerprint.ErrSyntax},
+		{"[1}", 2, fingerprint.ErrSyntax},
+		{"[\v1]", 1, fingerprint.ErrSyntax},
+		{"[\u00a01]", 1, fingerprint.ErrSyntax},
+		{`{"a":1,}`, 7, fingerprint.ErrSyntax},
+		{`{,"a":1}`, 1, fingerprint.ErrSyntax},
+		{`{a:1}`, 1, fingerprint.ErrSyntax},
+		{`{"a" 1}`, 5, fingerprint.ErrSyntax},
+		{`{"a":}`, 5, fingerprint.ErrSyntax},
+		{`{"a":1]`, 6, fingerprint.ErrSyntax},
+		{`{"a":1`, 6, fingerprint.ErrSyntax},
+		{`{"a":1 "b":2}`, 7, fingerprint.ErrSyntax},
+		{`"a`, 2, fingerprint.ErrSyntax},
+		{`"a\`, 3, fingerprint.ErrSyntax},
+		{"\"a\nb\"", 2, fingerprint.ErrSyntax},
+		{"\"a\x00b\"", 2, fingerprint.ErrSyntax},
+		{"\"a\\\nb\"", 3, fingerprint.ErrSyntax},
+		{`"ab\x41"`, 3, fingerprint.ErrSyntax},
+		{`"\'"`, 1, fingerprint.ErrSyntax},
+		{`"\u12"`, 1, fingerprint.ErrSyntax},
+		{`"\u12G4"`, 1, fingerprint.ErrSyntax},
+		{`"\U0041"`, 1, fingerprint.ErrSyntax},
+		{`"\u+041"`, 1, fingerprint.ErrSyntax},
+		{"01", 0, fingerprint.ErrSyntax},
+		{"-01", 1, fingerprint.ErrSyntax},
+		{"00", 0, fingerprint.ErrSyntax},
+		{"+1", 0, fingerprint.ErrSyntax},
+		{".5", 0, fingerprint.ErrSyntax},
+		{"5.", 2, fingerprint.ErrSyntax},
+		{"-", 1, fingerprint.ErrSyntax},
+		{"--1", 1, fingerprint.ErrSyntax},
+		{"1e", 2, fingerprint.ErrSyntax},
+		{"1e+", 3, fingerprint.ErrSyntax},
+		{"1e-+1", 3, fingerprint.ErrSyntax},
+		{"1.e1", 2, fingerprint.ErrSyntax},
+		{"0x10", 1, fingerprint.ErrSyntax},
+		{"1_000", 1, fingerprint.ErrSyntax},
+		{"1.2.3", 3, fingerprint.ErrSyntax},
+		{`{"a":1,"b":2,"a":1}`, 13, fingerprint.ErrDuplicate}, // even with equal values
+		{`{"a":1,"\u0061":2}`, 7, fingerprint.ErrDuplicate},
+		{`{"b":1,"a":[{"c":1,"d":2,"c":3}]}`, 25, fingerprint.ErrDuplicate},
+		{`{"":1,"":2}`, 6, fingerprint.ErrDuplicate},
+		{"\"a\xff\"", 2, fingerprint.ErrUnicode},
+		{"\"\xc0\xaf\"", 1, fingerprint.ErrUnicode},         // overlong encoding of /
+		{"\"\xed\xa0\x80\"", 1, fingerprint.ErrUnicode},     // a surrogate in UTF-8
+		{"\"\xf4\x90\x80\x80\"", 1, fingerprint.ErrUnicode}, // beyond U+10FFFF
+		{"\"ok\uFFFD\xe2\x82\"", 6, fingerprint.ErrUnicode}, // truncated sequence
+		{"{\"\x80\":1}", 2, fingerprint.ErrUnicode},
+		{`"\ud83d"`, 1, fingerprint.ErrUnicode},
+		{`"a\ude00"`, 2, fingerprint.ErrUnicode},
+		{`"\ude00\ud83d"`, 1, fingerprint.ErrUnicode}, // reversed surrogate pair
+		{`"\ud83d\ud83d"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83dx\ude00"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83d\u0041"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83d\n"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83d__de00"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83d\nude00"`, 1, fingerprint.ErrUnicode},
+		{`"\ud83d\ude0"`, 1, fingerprint.ErrUnicode},
+		{`{"\ud800":1,"\ud801":2}`, 2, fingerprint.ErrUnicode},
+		{"\xff", 0, fingerprint.ErrSyntax}, // outside of strings
 	} {
-		out, err := Canonical(nil, []byte(c.in), Limits{})
-		var inputErr *InputError
+		out, err := fingerprint.Canonical(nil, []byte(c.in), fingerprint.Limits{})
+		var inputErr *fingerprint.InputError
 		if !errors.As(err, &inputErr) || !errors.Is(err, c.err) || inputErr.Offset != c.offset {
 			t.Errorf("%q: got %s, %v, want %v at %d", c.in, out, err, c.err, c.offset)
 			continue
@@ -172,7 +174,7 @@ func TestErrorsDescribeExpectedInput(t *testing.T) {
 		"\xff":          `offset 0: invalid JSON: want a value, got invalid UTF-8`,
 		`["\ud83d"]`:    `offset 2: invalid Unicode: want a high surrogate followed by a low surrogate`,
 	} {
-		if _, err := Canonical(nil, []byte(in), Limits{}); err == nil || err.Error() != want {
+		if _, err := fingerprint.Canonical(nil, []byte(in), fingerprint.Limits{}); err == nil || err.Error() != want {
 			t.Errorf("%q: got %v, want %s", in, err, want)
 		}
 	}
@@ -190,7 +192,7 @@ func TestErrorsDoNotQuoteInput(t *testing.T) {
 		`1e` + secret,
 		`"` + secret,
 	} {
-		_, err := Canonical(nil, []byte(in), Limits{})
+		_, err := fingerprint.Canonical(nil, []byte(in), fingerprint.Limits{})
 		if err == nil || len(err.Error()) > 150 || strings.Contains(err.Error(), secret[:16]) {
 			t.Errorf("%.20q…: %v", in, err)
 		}
@@ -204,13 +206,13 @@ func TestCanonicalRejectsOversizedInputWithoutParsing(t *testing.T) {
 			size = 1 << 20
 		}
 		fits := []byte(`"` + strings.Repeat("a", size-2) + `"`)
-		if _, err := Canonical(nil, fits, Limits{Bytes: limit}); err != nil {
+		if _, err := fingerprint.Canonical(nil, fits, fingerprint.Limits{Bytes: limit}); err != nil {
 			t.Errorf("%d bytes under a limit of %d: %v", len(fits), limit, err)
 		}
 		over := bytes.Repeat([]byte{0xff}, size+1)
-		_, err := Canonical(nil, over, Limits{Bytes: limit})
-		var inputErr *InputError
-		if !errors.As(err, &inputErr) || !errors.Is(err, ErrTooLarge) || inputErr.Offset != size {
+		_, err := fingerprint.Canonical(nil, over, fingerprint.Limits{Bytes: limit})
+		var inputErr *fingerprint.InputError
+		if !errors.As(err, &inputErr) || !errors.Is(err, fingerprint.ErrTooLarge) || inputErr.Offset != size {
 			t.Errorf("%d bytes under a limit of %d: %v", len(over), limit, err)
 		}
 	}
@@ -227,31 +229,31 @@ func TestCanonicalRejectsDeepNesting(t *testing.T) {
 		err   error
 	}{
 		{strings.Repeat("[", 64) + strings.Repeat("]", 64), 0, nil},
-		{strings.Repeat("[", 65) + strings.Repeat("]", 65), 0, ErrTooDeep},
+		{strings.Repeat("[", 65) + strings.Repeat("]", 65), 0, fingerprint.ErrTooDeep},
 		{nest(3), 3, nil},
-		{nest(5), 4, ErrTooDeep},
+		{nest(5), 4, fingerprint.ErrTooDeep},
 		{`{"a":{"a":{}}}`, 3, nil},
-		{`{"a":{"a":{}}}`, 2, ErrTooDeep},
+		{`{"a":{"a":{}}}`, 2, fingerprint.ErrTooDeep},
 		{"[]", 1, nil},
-		{"[[]]", 1, ErrTooDeep},
+		{"[[]]", 1, fingerprint.ErrTooDeep},
 		{"[" + strings.Repeat("[],{},", 100) + "[]]", 2, nil}, // siblings do not add depth
 		{strings.Repeat("[", 1000) + strings.Repeat("]", 1000), 1000, nil},
-		{strings.Repeat("[", 5_000_000), 1000, ErrTooDeep},
-		{strings.Repeat(`{"a":`, 1_000_000), 1000, ErrTooDeep},
+		{strings.Repeat("[", 5_000_000), 1000, fingerprint.ErrTooDeep},
+		{strings.Repeat(`{"a":`, 1_000_000), 1000, fingerprint.ErrTooDeep},
 	} {
-		_, err := Canonical(nil, []byte(c.in), Limits{Bytes: 8 << 20, Depth: c.depth})
+		_, err := fingerprint.Canonical(nil, []byte(c.in), fingerprint.Limits{Bytes: 8 << 20, Depth: c.depth})
 		if !errors.Is(err, c.err) {
 			t.Errorf("%.20q…, %d bytes, depth %d: %v, want %v", c.in, len(c.in), c.depth, err, c.err)
 		}
 	}
-	var inputErr *InputError
-	if _, err := Canonical(nil, []byte(`[1,[[]]]`), Limits{Depth: 2}); !errors.As(err, &inputErr) || inputErr.Offset != 4 {
+	var inputErr *fingerprint.InputError
+	if _, err := fingerprint.Canonical(nil, []byte(`[1,[[]]]`), fingerprint.Limits{Depth: 2}); !errors.As(err, &inputErr) || inputErr.Offset != 4 {
 		t.Errorf("got %v, want an error at offset 4, the first bracket over the limit", err)
 	}
 }
 
 func TestLimitsValidateNamesInvalidField(t *testing.T) {
-	for field, limits := range map[string]Limits{
+	for field, limits := range map[string]fingerprint.Limits{
 		"Limits.Bytes":         {Bytes: -1},
 		"Limits.Depth":         {Depth: -1},
 		"Limits.Depth is 1001": {Depth: 1001},
@@ -260,11 +262,11 @@ func TestLimitsValidateNamesInvalidField(t *testing.T) {
 		if err == nil || !strings.HasPrefix(err.Error(), field) {
 			t.Errorf("%+v: got %v, want prefix %s", limits, err, field)
 		}
-		if _, err := Canonical(nil, []byte("1"), limits); err == nil {
+		if _, err := fingerprint.Canonical(nil, []byte("1"), limits); err == nil {
 			t.Errorf("Canonical accepted invalid limits %+v", limits)
 		}
 	}
-	if err := (Limits{}).Validate(); err != nil {
+	if err := (fingerprint.Limits{}).Validate(); err != nil {
 		t.Error(err)
 	}
 }
@@ -384,23 +386,23 @@ func FuzzCanonical(f *testing.F) {
 	} {
 		f.Add([]byte(text), uint64(1))
 	}
-	limits := Limits{Bytes: 1 << 16, Depth: 32}
+	limits := fingerprint.Limits{Bytes: 1 << 16, Depth: 32}
 	f.Fuzz(func(t *testing.T, text []byte, seed uint64) {
-		out, err := Canonical(nil, text, limits)
+		out, err := fingerprint.Canonical(nil, text, limits)
 		plain := bytes.TrimPrefix(text, []byte("\ufeff"))
 		valid := json.Valid(plain)
-		var inputErr *InputError
+		var inputErr *fingerprint.InputError
 		switch {
 		case err == nil:
 		case !errors.As(err, &inputErr):
 			t.Fatalf("%q: got %v, want an InputError", text, err)
 		case inputErr.Offset < 0 || inputErr.Offset > len(text):
 			t.Fatalf("%q: offset is outside the input: %v", text, err)
-		case valid && errors.Is(err, ErrSyntax):
+		case valid && errors.Is(err, fingerprint.ErrSyntax):
 			t.Fatalf("%q: %v, but it is valid", text, err)
-		case valid && errors.Is(err, ErrDuplicate) && !repeats(plain):
+		case valid && errors.Is(err, fingerprint.ErrDuplicate) && !repeats(plain):
 			t.Fatalf("%q: %v, but it has no duplicate names", text, err)
-		case valid && errors.Is(err, ErrUnicode) && utf8.Valid(text) && !bytes.Contains(bytes.ToLower(text), []byte(`\ud`)):
+		case valid && errors.Is(err, fingerprint.ErrUnicode) && utf8.Valid(text) && !bytes.Contains(bytes.ToLower(text), []byte(`\ud`)):
 			t.Fatalf("%q: %v, but it is valid Unicode", text, err)
 		}
 		if err != nil {

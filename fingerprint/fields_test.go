@@ -1,13 +1,15 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"errors"
 	"math"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-func mustSum(t *testing.T, f *Fields) Print {
+func mustSum(t *testing.T, f *fingerprint.Fields) fingerprint.Print {
 	t.Helper()
 	p, err := f.Sum()
 	if err != nil {
@@ -17,7 +19,7 @@ func mustSum(t *testing.T, f *Fields) Print {
 }
 
 func TestFieldsMatchEquivalentJSONObject(t *testing.T) {
-	scheme := newScheme(t, Config{})
+	scheme := newScheme(t, fingerprint.Config{})
 	coupon := "WINTER"
 	fields := scheme.Fields().
 		String("productId", "4\"2\x00é😀").
@@ -49,7 +51,7 @@ func TestFieldsMatchEquivalentJSONObject(t *testing.T) {
 }
 
 func TestOrderOfFieldsDoesNotMatter(t *testing.T) {
-	scheme := newScheme(t, Config{})
+	scheme := newScheme(t, fingerprint.Config{})
 	a := mustSum(t, scheme.Fields().String("productId", "42").Int("quantity", 1))
 	b := mustSum(t, scheme.Fields().Int("quantity", 1).String("productId", "42"))
 	if a != b {
@@ -60,9 +62,9 @@ func TestOrderOfFieldsDoesNotMatter(t *testing.T) {
 // Empty, null and absent fields have distinct fingerprints, as do values of
 // different types.
 func TestFieldsDistinguishTypes(t *testing.T) {
-	scheme := newScheme(t, Config{})
-	prints := map[Print]string{}
-	for what, f := range map[string]*Fields{
+	scheme := newScheme(t, fingerprint.Config{})
+	prints := map[fingerprint.Print]string{}
+	for what, f := range map[string]*fingerprint.Fields{
 		"absent":      scheme.Fields(),
 		"empty":       scheme.Fields().String("a", ""),
 		"null":        scheme.Fields().Null("a"),
@@ -90,11 +92,11 @@ func TestFieldsDistinguishTypes(t *testing.T) {
 }
 
 func TestFieldsIgnoreNotation(t *testing.T) {
-	scheme := newScheme(t, Config{})
+	scheme := newScheme(t, fingerprint.Config{})
 	euro, empty := "EUR", ""
 	for _, c := range []struct {
 		what string
-		a, b *Fields
+		a, b *fingerprint.Fields
 	}{
 		{"an omitted and an explicit default", scheme.Fields().OptString("c", nil, "EUR"), scheme.Fields().OptString("c", &euro, "USD")},
 		{"a string and an optional one", scheme.Fields().String("c", ""), scheme.Fields().OptString("c", &empty, "EUR")},
@@ -108,23 +110,23 @@ func TestFieldsIgnoreNotation(t *testing.T) {
 }
 
 func TestFieldsErrorNamesEveryInvalidField(t *testing.T) {
-	scheme := newScheme(t, Config{Limits: Limits{Depth: 1}})
+	scheme := newScheme(t, fingerprint.Config{Limits: fingerprint.Limits{Depth: 1}})
 	for name, c := range map[string]struct {
-		fields *Fields
+		fields *fingerprint.Fields
 		err    error
 	}{
-		"twice":   {scheme.Fields().Int("twice", 1).Int("twice", 1), ErrDuplicate},
-		"comma":   {scheme.Fields().Decimal("comma", "1,50"), ErrSyntax},
-		"empty":   {scheme.Fields().Decimal("empty", ""), ErrSyntax},
-		"quoted":  {scheme.Fields().Decimal("quoted", `"1"`), ErrSyntax},
-		"spaced":  {scheme.Fields().Decimal("spaced", " 1"), ErrSyntax},
-		"plus":    {scheme.Fields().Decimal("plus", "+1"), ErrSyntax},
-		"huge":    {scheme.Fields().Decimal("huge", "1e1000000000000000"), ErrRange},
-		"latin":   {scheme.Fields().String("latin", "caf\xe9"), ErrUnicode},
-		"json":    {scheme.Fields().JSON("json", []byte("{")), ErrSyntax},
-		"deep":    {scheme.Fields().JSON("deep", []byte("[[]]")), ErrTooDeep},
-		`\xff`:    {scheme.Fields().Int("\xff", 1), ErrUnicode},
-		"earlier": {scheme.Fields().Decimal("earlier", "x").Int("fine", 1), ErrSyntax},
+		"twice":   {scheme.Fields().Int("twice", 1).Int("twice", 1), fingerprint.ErrDuplicate},
+		"comma":   {scheme.Fields().Decimal("comma", "1,50"), fingerprint.ErrSyntax},
+		"empty":   {scheme.Fields().Decimal("empty", ""), fingerprint.ErrSyntax},
+		"quoted":  {scheme.Fields().Decimal("quoted", `"1"`), fingerprint.ErrSyntax},
+		"spaced":  {scheme.Fields().Decimal("spaced", " 1"), fingerprint.ErrSyntax},
+		"plus":    {scheme.Fields().Decimal("plus", "+1"), fingerprint.ErrSyntax},
+		"huge":    {scheme.Fields().Decimal("huge", "1e1000000000000000"), fingerprint.ErrRange},
+		"latin":   {scheme.Fields().String("latin", "caf\xe9"), fingerprint.ErrUnicode},
+		"json":    {scheme.Fields().JSON("json", []byte("{")), fingerprint.ErrSyntax},
+		"deep":    {scheme.Fields().JSON("deep", []byte("[[]]")), fingerprint.ErrTooDeep},
+		`\xff`:    {scheme.Fields().Int("\xff", 1), fingerprint.ErrUnicode},
+		"earlier": {scheme.Fields().Decimal("earlier", "x").Int("fine", 1), fingerprint.ErrSyntax},
 	} {
 		p, err := c.fields.Sum()
 		if p != "" || !errors.Is(err, c.err) || !strings.Contains(err.Error(), `field "`+name+`": `) {
@@ -132,7 +134,7 @@ func TestFieldsErrorNamesEveryInvalidField(t *testing.T) {
 		}
 	}
 	_, err := scheme.Fields().Decimal("price", "x").Int("fine", 1).String("note", "\xff").Sum()
-	if !errors.Is(err, ErrSyntax) || !errors.Is(err, ErrUnicode) || strings.Contains(err.Error(), "fine") {
+	if !errors.Is(err, fingerprint.ErrSyntax) || !errors.Is(err, fingerprint.ErrUnicode) || strings.Contains(err.Error(), "fine") {
 		t.Errorf("got %v, want errors for exactly the two invalid fields", err)
 	}
 }

@@ -1,4 +1,4 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"bytes"
@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
 // list returns n comma-separated items between open and close.
@@ -82,9 +84,9 @@ func largeShapes(scale int) []shape {
 }
 
 // largeConfigs covers each field of Config.
-func largeConfigs(normalize func([]byte) []byte) []Config {
-	limits := Limits{Bytes: 2 << 20, Depth: 1000}
-	return []Config{
+func largeConfigs(normalize func([]byte) []byte) []fingerprint.Config {
+	limits := fingerprint.Limits{Bytes: 2 << 20, Depth: 1000}
+	return []fingerprint.Config{
 		{Limits: limits},
 		{Limits: limits, Version: strings.Repeat("v", 32), Key: []byte("0123456789abcdef"), Normalize: normalize},
 	}
@@ -121,7 +123,7 @@ func allocated(runs int, enough uint64, f func()) uint64 {
 }
 
 func TestJSONAllocatesNoMoreThanUnmarshal(t *testing.T) {
-	configs := append(largeConfigs(newComposer()), Config{}, Config{Limits: Limits{Bytes: 100}})
+	configs := append(largeConfigs(newComposer()), fingerprint.Config{}, fingerprint.Config{Limits: fingerprint.Limits{Bytes: 100}})
 	for _, s := range append(largeShapes(25), shape{"order", string(sampleOrder())}, shape{"null", "null"}, shape{"empty", ""}) {
 		text := []byte(s.text)
 		limit := allocated(3, 0, func() {
@@ -145,7 +147,7 @@ func TestJSONAllocatesNoMoreThanUnmarshal(t *testing.T) {
 // over the innermost value.
 func TestNestingDoesNotRepeatWork(t *testing.T) {
 	reads := func(levels int) (n int) {
-		scheme := newScheme(t, Config{Version: "v2", Limits: Limits{Depth: 1000}, Normalize: func(text []byte) []byte {
+		scheme := newScheme(t, fingerprint.Config{Version: "v2", Limits: fingerprint.Limits{Depth: 1000}, Normalize: func(text []byte) []byte {
 			if string(text) == "inner" {
 				n++
 			}
@@ -163,11 +165,11 @@ func TestNestingDoesNotRepeatWork(t *testing.T) {
 
 // describeError identifies an InputError without depending on its wording.
 func describeError(err error) string {
-	var input *InputError
+	var input *fingerprint.InputError
 	if !errors.As(err, &input) {
 		return err.Error()
 	}
-	names := map[error]string{ErrSyntax: "ErrSyntax", ErrUnicode: "ErrUnicode", ErrTooDeep: "ErrTooDeep", ErrDuplicate: "ErrDuplicate"}
+	names := map[error]string{fingerprint.ErrSyntax: "ErrSyntax", fingerprint.ErrUnicode: "ErrUnicode", fingerprint.ErrTooDeep: "ErrTooDeep", fingerprint.ErrDuplicate: "ErrDuplicate"}
 	return fmt.Sprintf("%s at %d", names[input.Err], input.Offset)
 }
 
@@ -183,7 +185,7 @@ func largeResult(t *testing.T, text []byte) string {
 		}
 		results = append(results, string(p[len(p)-64:][:16]))
 	}
-	canonical, err := Canonical(nil, text, configs[0].Limits)
+	canonical, err := fingerprint.Canonical(nil, text, configs[0].Limits)
 	if err != nil {
 		return describeError(err)
 	}

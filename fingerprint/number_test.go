@@ -1,4 +1,4 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"encoding/json"
@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
 func TestNumbersHaveOneCanonicalForm(t *testing.T) {
@@ -73,8 +75,8 @@ func TestExponentsOutOfRangeAreRejected(t *testing.T) {
 		"1e9223372036854775807", "1e9223372036854775808", "1e18446744073709551616", "-1e-9223372036854775809",
 		"1e36893488147419103232", "1e" + strings.Repeat("9", 100_000), "1e-" + strings.Repeat("9", 100_000),
 	} {
-		var inputErr *InputError
-		if out, err := Canonical(nil, []byte(in), Limits{}); !errors.As(err, &inputErr) || !errors.Is(err, ErrRange) {
+		var inputErr *fingerprint.InputError
+		if out, err := fingerprint.Canonical(nil, []byte(in), fingerprint.Limits{}); !errors.As(err, &inputErr) || !errors.Is(err, fingerprint.ErrRange) {
 			t.Errorf("%.30s: got %s, %v", in, out, err)
 		}
 	}
@@ -86,7 +88,7 @@ func TestHugeExponentsAreNotExpanded(t *testing.T) {
 	in := []byte("[" + strings.Repeat("1e999999999,-1.5e-999999999,1e20,1e-6,", 100) + "0e999999999]")
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	out, err := Canonical(nil, in, Limits{})
+	out, err := fingerprint.Canonical(nil, in, fingerprint.Limits{})
 	runtime.ReadMemStats(&after)
 	if err != nil {
 		t.Fatal(err)

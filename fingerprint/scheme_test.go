@@ -1,10 +1,12 @@
-package fingerprint
+package fingerprint_test
 
 import (
 	"bytes"
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
 // order is a request as a client might send it, and orderSame is its canonical
@@ -14,9 +16,9 @@ const (
 	orderSame = `{"addressVersion":"7","couponId":null,"productId":"42","quantity":1}`
 )
 
-func newScheme(t *testing.T, config Config) *Scheme {
+func newScheme(t *testing.T, config fingerprint.Config) *fingerprint.Scheme {
 	t.Helper()
-	scheme, err := New(config)
+	scheme, err := fingerprint.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,10 +28,10 @@ func newScheme(t *testing.T, config Config) *Scheme {
 // The expected hashes come from an independent implementation in another
 // language. If they change, stored fingerprints no longer match.
 func TestSumMatchesGoldenValues(t *testing.T) {
-	plain := newScheme(t, Config{})
-	second := newScheme(t, Config{Version: "orders-2"})
-	keyed := newScheme(t, Config{Key: []byte("0123456789abcdef0123456789abcdef")})
-	ofJSON := func(s *Scheme) Print {
+	plain := newScheme(t, fingerprint.Config{})
+	second := newScheme(t, fingerprint.Config{Version: "orders-2"})
+	keyed := newScheme(t, fingerprint.Config{Key: []byte("0123456789abcdef0123456789abcdef")})
+	ofJSON := func(s *fingerprint.Scheme) fingerprint.Print {
 		p, err := s.JSON([]byte(order))
 		if err != nil {
 			t.Fatal(err)
@@ -38,7 +40,7 @@ func TestSumMatchesGoldenValues(t *testing.T) {
 	}
 	for _, c := range []struct {
 		of        string
-		got, want Print
+		got, want fingerprint.Print
 	}{
 		{"nothing", plain.Sum(), "v1:b7d7d13d143ca4e14dba31cbe86cd0b4f2edaaf7ed0bba84c9cf54890d9b8ab9"},
 		{"an empty part", plain.Sum(nil), "v1:74442291e36ef587f3aa5d6bfb23c704c29633f7a56f76530f91afe00ec55e17"},
@@ -54,7 +56,7 @@ func TestSumMatchesGoldenValues(t *testing.T) {
 }
 
 func TestJSONIsTheSumOfTheCanonicalForm(t *testing.T) {
-	scheme := newScheme(t, Config{})
+	scheme := newScheme(t, fingerprint.Config{})
 	got, err := scheme.JSON([]byte(order))
 	if want := scheme.Sum([]byte(orderSame)); err != nil || got != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
@@ -64,8 +66,8 @@ func TestJSONIsTheSumOfTheCanonicalForm(t *testing.T) {
 // Orders that differ in any field have different fingerprints. Equivalent
 // orders have the same fingerprint.
 func TestJSONFingerprintCoversEveryField(t *testing.T) {
-	scheme := newScheme(t, Config{})
-	prints := map[Print]string{}
+	scheme := newScheme(t, fingerprint.Config{})
+	prints := map[fingerprint.Print]string{}
 	for _, text := range []string{
 		orderSame,
 		`{"addressVersion":"7","couponId":null,"productId":"43","quantity":1}`,
@@ -95,15 +97,15 @@ func TestJSONFingerprintCoversEveryField(t *testing.T) {
 }
 
 func TestJSONReturnsCanonicalErrors(t *testing.T) {
-	scheme := newScheme(t, Config{Limits: Limits{Bytes: 20, Depth: 2}})
+	scheme := newScheme(t, fingerprint.Config{Limits: fingerprint.Limits{Bytes: 20, Depth: 2}})
 	for in, want := range map[string]error{
-		`{"a":1,"a":1}`:         ErrDuplicate,
-		`{"a":1`:                ErrSyntax,
-		"\"\xff\"":              ErrUnicode,
-		`1e1000000000000000`:    ErrRange,
-		`[[[]]]`:                ErrTooDeep,
-		`"more than 20 bytes "`: ErrTooLarge,
-		``:                      ErrSyntax,
+		`{"a":1,"a":1}`:         fingerprint.ErrDuplicate,
+		`{"a":1`:                fingerprint.ErrSyntax,
+		"\"\xff\"":              fingerprint.ErrUnicode,
+		`1e1000000000000000`:    fingerprint.ErrRange,
+		`[[[]]]`:                fingerprint.ErrTooDeep,
+		`"more than 20 bytes "`: fingerprint.ErrTooLarge,
+		``:                      fingerprint.ErrSyntax,
 	} {
 		if p, err := scheme.JSON([]byte(in)); p != "" || !errors.Is(err, want) {
 			t.Errorf("%s: %q, %v, want %v", in, p, err, want)
@@ -112,8 +114,8 @@ func TestJSONReturnsCanonicalErrors(t *testing.T) {
 }
 
 func TestSumDependsOnPartBoundaries(t *testing.T) {
-	scheme := newScheme(t, Config{})
-	prints := map[Print]string{}
+	scheme := newScheme(t, fingerprint.Config{})
+	prints := map[fingerprint.Print]string{}
 	for _, parts := range []string{"", "|", "||", "a", "a|", "|a", "a|bc", "ab|c", "abc", "abc|", "a|b|c"} {
 		var split [][]byte
 		if parts != "" {
@@ -128,24 +130,24 @@ func TestSumDependsOnPartBoundaries(t *testing.T) {
 }
 
 func TestVersionIsHashedAndPrefixed(t *testing.T) {
-	first, second := newScheme(t, Config{}).Sum([]byte("a")), newScheme(t, Config{Version: "v2"}).Sum([]byte("a"))
+	first, second := newScheme(t, fingerprint.Config{}).Sum([]byte("a")), newScheme(t, fingerprint.Config{Version: "v2"}).Sum([]byte("a"))
 	if first.Equal(second) || first[3:] == second[3:] {
 		t.Errorf("%s and %s: want different hashes", first, second)
 	}
-	if first.Version() != "v1" || second.Version() != "v2" || Print("").Version() != "" {
-		t.Errorf("versions %q, %q and %q", first.Version(), second.Version(), Print("").Version())
+	if first.Version() != "v1" || second.Version() != "v2" || fingerprint.Print("").Version() != "" {
+		t.Errorf("versions %q, %q and %q", first.Version(), second.Version(), fingerprint.Print("").Version())
 	}
 	// The version is length-prefixed too, so it cannot merge with the first
 	// part.
-	if a, b := newScheme(t, Config{Version: "v1a"}).Sum([]byte("b")), newScheme(t, Config{Version: "v1"}).Sum([]byte("ab")); a[4:] == b[3:] {
+	if a, b := newScheme(t, fingerprint.Config{Version: "v1a"}).Sum([]byte("b")), newScheme(t, fingerprint.Config{Version: "v1"}).Sum([]byte("ab")); a[4:] == b[3:] {
 		t.Errorf("%s and %s: want different hashes", a, b)
 	}
 }
 
 func TestSumDependsOnKey(t *testing.T) {
 	key := bytes.Repeat([]byte("k"), 16)
-	plain, keyed := newScheme(t, Config{}), newScheme(t, Config{Key: key})
-	other := newScheme(t, Config{Key: bytes.Repeat([]byte("l"), 16)})
+	plain, keyed := newScheme(t, fingerprint.Config{}), newScheme(t, fingerprint.Config{Key: key})
+	other := newScheme(t, fingerprint.Config{Key: bytes.Repeat([]byte("l"), 16)})
 	a, b, c := plain.Sum([]byte("a")), keyed.Sum([]byte("a")), other.Sum([]byte("a"))
 	if a == b || b == c || a == c {
 		t.Errorf("got %s (no key), %s (first key), %s (second key); want all different", a, b, c)
@@ -157,7 +159,7 @@ func TestSumDependsOnKey(t *testing.T) {
 }
 
 func TestEqualRequiresExactMatch(t *testing.T) {
-	scheme := newScheme(t, Config{})
+	scheme := newScheme(t, fingerprint.Config{})
 	p := scheme.Sum([]byte("a"))
 	if !p.Equal(scheme.Sum([]byte("a"))) {
 		t.Error("not equal to itself")
@@ -165,16 +167,16 @@ func TestEqualRequiresExactMatch(t *testing.T) {
 	for i := range p {
 		q := []byte(p)
 		q[i]++
-		if p.Equal(Print(q)) {
+		if p.Equal(fingerprint.Print(q)) {
 			t.Errorf("equal to %s", q)
 		}
 	}
-	for _, q := range []Print{"", p[:len(p)-1], p + "0", p[3:], Print(strings.ToUpper(string(p)))} {
+	for _, q := range []fingerprint.Print{"", p[:len(p)-1], p + "0", p[3:], fingerprint.Print(strings.ToUpper(string(p)))} {
 		if p.Equal(q) || q.Equal(p) {
 			t.Errorf("equal to %q", q)
 		}
 	}
-	if Print("").Equal("") {
+	if fingerprint.Print("").Equal("") {
 		t.Error("empty fingerprints compare equal")
 	}
 }
@@ -182,25 +184,25 @@ func TestEqualRequiresExactMatch(t *testing.T) {
 func TestNewNamesInvalidField(t *testing.T) {
 	for _, c := range []struct {
 		field  string
-		config Config
+		config fingerprint.Config
 	}{
-		{"Config.Version", Config{Version: "v:1"}},
-		{"Config.Version", Config{Version: "v 1"}},
-		{"Config.Version", Config{Version: "v1\n"}},
-		{"Config.Version", Config{Version: "é"}},
-		{"Config.Version", Config{Version: strings.Repeat("v", 33)}},
-		{"Config.Key", Config{Key: []byte{}}}, // as from a missing setting
-		{"Config.Key", Config{Key: make([]byte, 15)}},
-		{"Config.Limits.Bytes", Config{Limits: Limits{Bytes: -1}}},
-		{"Config.Limits.Depth", Config{Limits: Limits{Depth: 1001}}},
-		{"Config.Normalize", Config{Normalize: bytes.ToLower}},
-		{"Config.Normalize", Config{Normalize: bytes.ToLower, Version: "v1"}},
+		{"Config.Version", fingerprint.Config{Version: "v:1"}},
+		{"Config.Version", fingerprint.Config{Version: "v 1"}},
+		{"Config.Version", fingerprint.Config{Version: "v1\n"}},
+		{"Config.Version", fingerprint.Config{Version: "é"}},
+		{"Config.Version", fingerprint.Config{Version: strings.Repeat("v", 33)}},
+		{"Config.Key", fingerprint.Config{Key: []byte{}}}, // as from a missing setting
+		{"Config.Key", fingerprint.Config{Key: make([]byte, 15)}},
+		{"Config.Limits.Bytes", fingerprint.Config{Limits: fingerprint.Limits{Bytes: -1}}},
+		{"Config.Limits.Depth", fingerprint.Config{Limits: fingerprint.Limits{Depth: 1001}}},
+		{"Config.Normalize", fingerprint.Config{Normalize: bytes.ToLower}},
+		{"Config.Normalize", fingerprint.Config{Normalize: bytes.ToLower, Version: "v1"}},
 	} {
-		if _, err := New(c.config); err == nil || !strings.HasPrefix(err.Error(), "fingerprint: "+c.field+" ") {
+		if _, err := fingerprint.New(c.config); err == nil || !strings.HasPrefix(err.Error(), "fingerprint: "+c.field+" ") {
 			t.Errorf("%+v: got %v, want prefix fingerprint: %s", c.config, err, c.field)
 		}
 	}
-	newScheme(t, Config{Version: "Orders_2026-11.b", Key: make([]byte, 16), Limits: Limits{Bytes: 1, Depth: 1}})
+	newScheme(t, fingerprint.Config{Version: "Orders_2026-11.b", Key: make([]byte, 16), Limits: fingerprint.Limits{Bytes: 1, Depth: 1}})
 }
 
 // composed is a minimal substitute for Unicode NFC, which the standard library
@@ -212,10 +214,10 @@ func composed(text []byte) []byte {
 // With Normalize set, the composed and decomposed forms of "café" have the same
 // fingerprint.
 func TestNormalizeEquatesUnicodeForms(t *testing.T) {
-	plain := newScheme(t, Config{Version: "v2"})
-	normal := newScheme(t, Config{Version: "v2", Normalize: composed})
+	plain := newScheme(t, fingerprint.Config{Version: "v2"})
+	normal := newScheme(t, fingerprint.Config{Version: "v2", Normalize: composed})
 	const one, other = `{"café": ["un café"], "a": 1}`, `{"a": 1, "cafe\u0301": ["un cafe\u0301"]}`
-	sum := func(s *Scheme, text string) Print {
+	sum := func(s *fingerprint.Scheme, text string) fingerprint.Print {
 		t.Helper()
 		p, err := s.JSON([]byte(text))
 		if err != nil {
@@ -232,7 +234,7 @@ func TestNormalizeEquatesUnicodeForms(t *testing.T) {
 	if sum(normal, one) == sum(normal, `{"cafe": ["un café"], "a": 1}`) {
 		t.Error("removing an accent did not change the fingerprint")
 	}
-	fields := func(name, value string) Print { return mustSum(t, normal.Fields().String(name, value)) }
+	fields := func(name, value string) fingerprint.Print { return mustSum(t, normal.Fields().String(name, value)) }
 	if a := fields("café", "é"); a != fields("cafe\u0301", "e\u0301") || a != sum(normal, `{"cafe\u0301":"é"}`) {
 		t.Error("fields differ")
 	}
@@ -240,7 +242,7 @@ func TestNormalizeEquatesUnicodeForms(t *testing.T) {
 		t.Errorf("Text changed invalid UTF-8 to %q", got)
 	}
 	// The two names are duplicates after normalization.
-	if _, err := normal.JSON([]byte(`{"é": 1, "e\u0301": 2}`)); !errors.Is(err, ErrDuplicate) {
+	if _, err := normal.JSON([]byte(`{"é": 1, "e\u0301": 2}`)); !errors.Is(err, fingerprint.ErrDuplicate) {
 		t.Errorf("equivalent names: got %v, want ErrDuplicate", err)
 	}
 }
@@ -251,7 +253,7 @@ func FuzzSum(f *testing.F) {
 	f.Add([]byte("abc"), 0, 1)
 	f.Add([]byte("\x00\x00\x00\x00\x00\x00\x00\x00\x00"), 0, 8)
 	f.Add([]byte{}, 0, 0)
-	scheme, err := New(Config{})
+	scheme, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
 		f.Fatal(err)
 	}

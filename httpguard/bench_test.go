@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -17,8 +18,8 @@ func BenchmarkMiddleware(b *testing.B) {
 	body := `{"productId":1234567890123456789,"quantity":1,"addressVersion":"7","couponId":null,"note":"` + strings.Repeat("x", 400) + `"}`
 	guard := newGuard(b, memstore.New(nil), idempotency.Config{})
 	next := http.HandlerFunc(created)
-	idempotent := idempotentOn(b, guard, IdempotentConfig{}, next)
-	once := submitOnceOn(b, newMemoryLock(), SubmitConfig{}, next)
+	idempotent := idempotentOn(b, guard, httpguard.IdempotentConfig{}, next)
+	once := submitOnceOn(b, newMemoryLock(), httpguard.SubmitConfig{}, next)
 	for _, c := range []struct {
 		name string
 		h    http.Handler

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -37,7 +38,7 @@ func form(body string) *http.Request {
 // A form parsed by outer middleware is still fingerprinted, and the handler can
 // read it.
 func TestParsedFormIsFingerprinted(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || string(body) != "count=1&skuId=a+b" || r.PostFormValue("skuId") != "a b" {
@@ -70,7 +71,7 @@ func TestConsumedBodyIsRejected(t *testing.T) {
 			r.ContentLength, r.Body = -1, io.NopCloser(iotest.ErrReader(http.ErrBodyReadAfterClose)) // imitate http.Server
 		}},
 	} {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		if wantProblem(t, record(reading(s.handler, c.read), c.request), http.StatusInternalServerError, "misconfigured"); s.runs.Load() != 0 {
 			t.Errorf("%s: the handler ran", name)
 		}
@@ -80,14 +81,14 @@ func TestConsumedBodyIsRejected(t *testing.T) {
 // Tests, CGI and cloud function adapters may omit fields that http.Server
 // always sets.
 func TestRequestWithNilBodyIsAccepted(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		if body, err := io.ReadAll(r.Body); err != nil || len(body) > 0 {
 			t.Errorf("%q, %v", body, err)
 		}
 		created(w, r)
 	}
-	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, s.handler)
+	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, s.handler)
 	bare := func(header http.Header) *http.Request {
 		return &http.Request{Method: "POST", URL: &url.URL{Path: "/orders"}, Header: header}
 	}
@@ -108,13 +109,13 @@ func TestRequestWithNilBodyIsAccepted(t *testing.T) {
 // connection.
 func TestOversizedBodyKeepsHTTP2ConnectionOpen(t *testing.T) {
 	begun, end := make(chan struct{}), make(chan struct{})
-	s := newService(t, IdempotentConfig{MaxBody: 1000}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{MaxBody: 1000}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		close(begun)
 		<-end
 		created(w, r)
 	}
-	server := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, s.handler), true)
+	server := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{MaxBody: 1000}, s.handler), true)
 	var connections []bool // whether each connection was reused
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) { connections = append(connections, c.Reused) },
@@ -146,7 +147,7 @@ func TestCompressedBodyIsComparedByContent(t *testing.T) {
 		r.Header.Set("Content-Encoding", "gzip")
 		return r
 	}
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	isOrder(t, record(s.handler, zipped(`{"skuId":1}`)), false)
 	isOrder(t, record(s.handler, zipped(`{"skuId":1}`)), true)
 	wantProblem(t, record(s.handler, zipped(`{"skuId":2}`)), http.StatusUnprocessableEntity, "mismatch")
@@ -156,7 +157,7 @@ func TestCompressedBodyIsComparedByContent(t *testing.T) {
 func TestBodyIsReadUpToItsLimit(t *testing.T) {
 	o := newOrder()
 	close(o.end)
-	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, o), false)
+	s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{MaxBody: 1000}, o), false)
 	fits := strings.Repeat("x", 1000)
 	for name, body := range map[string]io.Reader{
 		"Content-Length over limit": strings.NewReader(fits + "x"),
@@ -180,7 +181,7 @@ func TestBodyIsReadUpToItsLimit(t *testing.T) {
 }
 
 func TestHandlerReadsTheWholeBody(t *testing.T) {
-	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || r.ContentLength != int64(len(body)) {
 			t.Errorf("%d bytes, ContentLength %d, %v", len(body), r.ContentLength, err)
@@ -202,7 +203,7 @@ func TestHandlerReadsTheWholeBody(t *testing.T) {
 }
 
 func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	server := serve(t, s.handler, false)
 	for name, body := range map[string]io.Reader{
 		"a gigabyte, chunked":       io.LimitReader(zeros{}, 1<<30),
@@ -250,20 +251,4 @@ func dial(t *testing.T, s *httptest.Server) *net.TCPConn {
 	}
 	t.Cleanup(func() { conn.Close() })
 	return conn.(*net.TCPConn)
-}
-
-func TestStackedMiddlewareSharesBody(t *testing.T) {
-	w := httptest.NewRecorder()
-	outer, r, err := bufferBody(w, request("POST", "/orders", "abcd"), 4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	inner, r, err := bufferBody(w, r, 4)
-	if err != nil || string(inner) != "abcd" || &inner[0] != &outer[0] {
-		t.Fatalf("got %q, %v; want the outer middleware's buffer", inner, err)
-	}
-	r.ContentLength = -1
-	if _, _, err := bufferBody(w, r, 3); err == nil {
-		t.Error("a lower limit was not enforced")
-	}
 }

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"fmt"

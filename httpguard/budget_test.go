@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"compress/gzip"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 )
 
 // joinN returns n items joined by sep. Their numbers are not in order.
@@ -67,33 +68,8 @@ func TestLargeBodiesKeepTheirFingerprints(t *testing.T) {
 		"too deep":                  "", // rejected
 	}
 	for name, p := range largeBodies(t) {
-		if got, err := Fingerprint(scheme, p.request("/orders"), []byte(p.body)); got != want[name] {
+		if got, err := httpguard.Fingerprint(scheme, p.request("/orders"), []byte(p.body)); got != want[name] {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want[name])
 		}
 	}
-}
-
-func TestBudgetIsReleasedAfterPanic(t *testing.T) {
-	var held bool
-	isHeld := func() bool {
-		free := normalizeBudget.TryAcquire(budgetSize)
-		if free {
-			normalizeBudget.Release(budgetSize)
-		}
-		return !free
-	}
-	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: func([]byte) []byte {
-		held = isHeld()
-		panic("broken Normalize")
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if recover() == nil || !held || isHeld() {
-			t.Errorf("budget held during the call: %t, after it: %t; want true, false and a panic", held, isHeld())
-		}
-	}()
-	p := encodedBody{"application/json", "", `"` + strings.Repeat("x", freeSize) + `"`}
-	Fingerprint(scheme, p.request("/orders"), []byte(p.body))
 }

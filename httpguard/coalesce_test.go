@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -46,7 +47,7 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 	var instances []http.Handler
 	for range 3 {
 		locker := lockerOn(t, nodes, nil)
-		instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true, Decided: told.count},
+		instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true, Decided: told.count},
 			http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				count.Add(1)
 				time.Sleep(4 * time.Second)
@@ -67,7 +68,7 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 	all.Wait()
 	decided = map[string]int64{}
 	for d := range told {
-		decided[Decision(d).String()] = told[d].Load()
+		decided[httpguard.Decision(d).String()] = told[d].Load()
 	}
 	return count.Load(), decided
 }
@@ -78,7 +79,7 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 		lock := newMemoryLock()
 		lock.fails = redlock.ErrNoQuorum
 		var told decisions
-		h := submitOnceOn(t, lock, SubmitConfig{Decided: told.count}, slow(3*time.Second))
+		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Decided: told.count}, slow(3*time.Second))
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() { status(h) })
@@ -90,8 +91,8 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 			t.Errorf("Retry-After %s", after)
 		}
 		all.Wait()
-		if told[Bypassed].Load() != 1 || told[Refused].Load() != 100 {
-			t.Errorf("got %d bypassed and %d refused, want 1 and 100", told[Bypassed].Load(), told[Refused].Load())
+		if told[httpguard.Bypassed].Load() != 1 || told[httpguard.Refused].Load() != 100 {
+			t.Errorf("got %d bypassed and %d refused, want 1 and 100", told[httpguard.Bypassed].Load(), told[httpguard.Refused].Load())
 		}
 		if got := status(h); got != http.StatusOK {
 			t.Errorf("after the handler returned: got %d, want 200", got)
@@ -113,7 +114,7 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
-		h := submitOnceOn(t, lock, SubmitConfig{Renew: true}, slow(time.Minute))
+		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Renew: true}, slow(time.Minute))
 		go status(h)
 		time.Sleep(time.Second)
 		lock.mu.Lock()
@@ -142,7 +143,7 @@ func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 10 * time.Millisecond })
 		}
 		var told decisions
-		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Decided: told.count}, slow(time.Second))
+		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Decided: told.count}, slow(time.Second))
 		ctx, giveUp := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer giveUp()
 		go h.ServeHTTP(httptest.NewRecorder(), request("POST", "/orders", "{}").WithContext(ctx))
@@ -150,8 +151,8 @@ func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
 		if got := status(h); got != http.StatusOK {
 			t.Errorf("%d", got)
 		}
-		if told[Abandoned].Load() != 1 || told[Admitted].Load() != 1 {
-			t.Errorf("%d abandoned, %d admitted", told[Abandoned].Load(), told[Admitted].Load())
+		if told[httpguard.Abandoned].Load() != 1 || told[httpguard.Admitted].Load() != 1 {
+			t.Errorf("%d abandoned, %d admitted", told[httpguard.Abandoned].Load(), told[httpguard.Admitted].Load())
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -104,11 +105,11 @@ func TestEquivalentBodiesShareFingerprint(t *testing.T) {
 		var firstKey string
 		for n, p := range same {
 			r := p.request("/orders")
-			now, err := Fingerprint(scheme, r, []byte(p.body))
+			now, err := httpguard.Fingerprint(scheme, r, []byte(p.body))
 			if err != nil {
 				t.Fatalf("%s, %d: %v", name, n, err)
 			}
-			key := submitKey("u1", r, defaultIntent(r, []byte(p.body)))
+			key := lockedKey(t, r)
 			if n == 0 {
 				first, firstKey = now, key
 				if other := prints[now]; other != "" {
@@ -131,9 +132,9 @@ func TestEquivalentBodiesShareFingerprint(t *testing.T) {
 func TestReencodedBodyIsDuplicate(t *testing.T) {
 	all := equivalentBodies(t)
 	for _, name := range []string{"JSON", "a form", "an upload"} {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		o := newOrder()
-		once := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, o)
+		once := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, o)
 		done := make(chan answer)
 		for n, p := range all[name] {
 			keyed := p.request("/orders")
@@ -171,8 +172,8 @@ func TestOpaqueBodyIsNotComparable(t *testing.T) {
 		"protobuf":            {"application/x-protobuf", "", "\x08\x01"},
 		"duplicate JSON name": {"application/json", "gzip", gzipped(t, `{"a":1,"a":2}`, 5)},
 	} {
-		for _, statuses := range []Statuses{Draft, Accepted} {
-			s := newService(t, IdempotentConfig{Statuses: statuses}, idempotency.Config{})
+		for _, statuses := range []httpguard.Statuses{httpguard.Draft, httpguard.Accepted} {
+			s := newService(t, httpguard.IdempotentConfig{Statuses: statuses}, idempotency.Config{})
 			send := func(p encodedBody) answer {
 				r := p.request("/orders")
 				r.Header.Set("Idempotency-Key", "k1")
@@ -182,7 +183,7 @@ func TestOpaqueBodyIsNotComparable(t *testing.T) {
 			isOrder(t, send(p), true)
 			p.body += " "
 			a := send(p)
-			wantProblem(t, a, map[Statuses]int{Draft: 422, Accepted: 409}[statuses], "not-comparable")
+			wantProblem(t, a, map[httpguard.Statuses]int{httpguard.Draft: 422, httpguard.Accepted: 409}[statuses], "not-comparable")
 			if t.Failed() {
 				t.Fatalf("%s: %d %s", name, a.status, a.body)
 			}
@@ -199,12 +200,12 @@ func TestJSONValidationFollowsSchemeAndContentType(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Fingerprint(scheme, deep.request("/"), []byte(deep.body)); (err == nil) != fits {
+		if _, err := httpguard.Fingerprint(scheme, deep.request("/"), []byte(deep.body)); (err == nil) != fits {
 			t.Errorf("with a depth of %d: %v", depth, err)
 		}
 	}
 	odd := encodedBody{"application/json; utf-8", "", `{"a":1,"a":2}`}
-	now, err := Fingerprint(new(fingerprint.Scheme), odd.request("/orders"), []byte(odd.body))
+	now, err := httpguard.Fingerprint(new(fingerprint.Scheme), odd.request("/orders"), []byte(odd.body))
 	if was := new(fingerprint.Scheme).Sum([]byte("POST"), []byte("/orders"), nil, nil, []byte(odd.body)); now != was || err != nil {
 		t.Errorf("%s, %v; want %s", now, err, was)
 	}
@@ -224,8 +225,8 @@ func TestNormalizeAppliesToJSONFormsAndUploads(t *testing.T) {
 	} {
 		other := p
 		other.body = strings.ReplaceAll(p.body, "é", "e\u0301")
-		a, err := Fingerprint(scheme, p.request("/"), []byte(p.body))
-		b, err2 := Fingerprint(scheme, other.request("/"), []byte(other.body))
+		a, err := httpguard.Fingerprint(scheme, p.request("/"), []byte(p.body))
+		b, err2 := httpguard.Fingerprint(scheme, other.request("/"), []byte(other.body))
 		if a != b || err != nil || err2 != nil {
 			t.Errorf("%s: %s and %s, %v, %v", p.contentType, a, b, err, err2)
 		}

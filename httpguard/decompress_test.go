@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"net/http"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -25,7 +26,7 @@ func TestDeflateBodyIsNeverTruncated(t *testing.T) {
 			if upgrading {
 				problem = "not-comparable"
 			}
-			s := newService(t, IdempotentConfig{Upgrading: upgrading}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{Upgrading: upgrading}, idempotency.Config{})
 			isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), false)
 			isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), true)
 			wantProblem(t, record(s.handler, rawDeflateRequest(t, size, "y")), http.StatusUnprocessableEntity, problem)
@@ -38,10 +39,10 @@ func TestRecordOfTruncatedBodyIsReplayed(t *testing.T) {
 	stored := func(*fingerprint.Scheme, *http.Request, []byte) (fingerprint.Print, error) {
 		return "v1:d06995b2debf96ec3c6a39c66b3c160b0e50463b3a9e7559a4a9a1d3b926d38b", nil // computed by commit 9c63929
 	}
-	s := newService(t, IdempotentConfig{Fingerprint: stored}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Fingerprint: stored}, idempotency.Config{})
 	isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), false)
 	for _, upgrading := range []bool{false, true} {
-		_, current := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, clock.NewSkewed(1))
+		_, current := s.instance(httpguard.IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, clock.NewSkewed(1))
 		isOrder(t, record(current, rawDeflateRequest(t, size, "x")), true)
 	}
 	if runs := s.runs.Load(); runs != 1 {
@@ -50,12 +51,19 @@ func TestRecordOfTruncatedBodyIsReplayed(t *testing.T) {
 }
 
 func TestDecompressLimitsLayers(t *testing.T) {
-	body, encoding := "one tea", "identity"
-	for layers := 1; layers <= maxCodings+1; layers++ {
-		body, encoding = gzipped(t, body, 1), encoding+", gzip"
-		c, err := normalizer{new(fingerprint.Scheme), maxLevels}.normalize("text/plain", encoding, []byte(body))
-		if fits := layers <= maxCodings; err != nil || (string(c.text) == "one tea") != fits || c.opaque == fits {
-			t.Errorf("%d layers: got %.20q, opaque %t, %v", layers, c.text, c.opaque, err)
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	post := func(body string, layers int) answer {
+		for range layers {
+			body = gzipped(t, body, 1)
 		}
+		r := encodedBody{"text/plain", "identity" + strings.Repeat(", gzip", layers), body}.request("/orders")
+		r.Header.Set("Idempotency-Key", "k1")
+		return record(s.handler, r)
 	}
+	isOrder(t, post("one tea", 0), false)
+	for layers := 1; layers <= maxCodings; layers++ {
+		isOrder(t, post("one tea", layers), true)
+		wantProblem(t, post("two teas", layers), http.StatusUnprocessableEntity, "mismatch")
+	}
+	wantProblem(t, post("one tea", maxCodings+1), http.StatusUnprocessableEntity, "not-comparable")
 }

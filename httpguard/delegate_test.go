@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"net/http"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -14,9 +15,9 @@ import (
 type middleware = func(http.Handler) http.Handler
 
 // bothMiddlewares returns SubmitOnce and Idempotent on a new lock and store.
-func bothMiddlewares(t *testing.T, cfg IdempotentConfig) (once, idempotent middleware) {
+func bothMiddlewares(t *testing.T, cfg httpguard.IdempotentConfig) (once, idempotent middleware) {
 	lock, guard := newMemoryLock(), newGuard(t, memstore.New(nil), idempotency.Config{})
-	return func(h http.Handler) http.Handler { return submitOnceOn(t, lock, SubmitConfig{}, h) },
+	return func(h http.Handler) http.Handler { return submitOnceOn(t, lock, httpguard.SubmitConfig{}, h) },
 		func(h http.Handler) http.Handler { return idempotentOn(t, guard, cfg, h) }
 }
 
@@ -57,17 +58,17 @@ func TestKeyedDuplicateIsRejectedByOneMiddleware(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name   string
-		cfg    IdempotentConfig
+		cfg    httpguard.IdempotentConfig
 		method string
 		want   int
 	}{
-		{"POST", IdempotentConfig{}, "POST", byIdempotent},
-		{"PATCH", IdempotentConfig{}, "PATCH", byIdempotent},
-		{"PUT", IdempotentConfig{}, "PUT", bySubmitOnce},
-		{"DELETE", IdempotentConfig{}, "DELETE", bySubmitOnce},
-		{"extension method", IdempotentConfig{Required: true}, "MOVE", bySubmitOnce},
-		{"PUT in Methods", IdempotentConfig{Methods: []string{"PUT"}}, "PUT", byIdempotent},
-		{"POST not in Methods", IdempotentConfig{Methods: []string{"PUT"}}, "POST", bySubmitOnce},
+		{"POST", httpguard.IdempotentConfig{}, "POST", byIdempotent},
+		{"PATCH", httpguard.IdempotentConfig{}, "PATCH", byIdempotent},
+		{"PUT", httpguard.IdempotentConfig{}, "PUT", bySubmitOnce},
+		{"DELETE", httpguard.IdempotentConfig{}, "DELETE", bySubmitOnce},
+		{"extension method", httpguard.IdempotentConfig{Required: true}, "MOVE", bySubmitOnce},
+		{"PUT in Methods", httpguard.IdempotentConfig{Methods: []string{"PUT"}}, "PUT", byIdempotent},
+		{"POST not in Methods", httpguard.IdempotentConfig{Methods: []string{"PUT"}}, "POST", bySubmitOnce},
 	} {
 		for order, stack := range orders {
 			t.Run(tt.name+", "+order, func(t *testing.T) {
@@ -96,7 +97,7 @@ func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				once, idempotent := bothMiddlewares(t, IdempotentConfig{})
+				once, idempotent := bothMiddlewares(t, httpguard.IdempotentConfig{})
 				wrap := func(h http.Handler) http.Handler {
 					mux := http.NewServeMux()
 					mux.Handle("/carts/", http.StripPrefix("/carts", idempotent(h)))
@@ -114,7 +115,7 @@ func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
 // A request that passes Idempotent twice must not be taken for its own duplicate.
 func TestDelegatedRequestIsLockedOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		once, idempotent := bothMiddlewares(t, IdempotentConfig{})
+		once, idempotent := bothMiddlewares(t, httpguard.IdempotentConfig{})
 		wrap := func(h http.Handler) http.Handler { return once(idempotent(idempotent(h))) }
 		if _, runs := sendConcurrently(t, wrap, keyedRequest("PUT", "/orders/1"), keyedRequest("PUT", "/orders/1")); runs != 1 {
 			t.Errorf("got %d runs, want 1", runs)
@@ -124,7 +125,7 @@ func TestDelegatedRequestIsLockedOnce(t *testing.T) {
 
 func TestSubmitOnceGuardsKeyInHeaderThatIdempotentIgnores(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		once, idempotent := bothMiddlewares(t, IdempotentConfig{KeyHeader: "X-Request-Id"})
+		once, idempotent := bothMiddlewares(t, httpguard.IdempotentConfig{KeyHeader: "X-Request-Id"})
 		wrap := func(h http.Handler) http.Handler { return once(idempotent(h)) }
 		if _, runs := sendConcurrently(t, wrap, keyedRequest("POST", "/orders"), keyedRequest("POST", "/orders")); runs != 1 {
 			t.Errorf("got %d runs, want 1", runs)

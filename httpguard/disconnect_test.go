@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
@@ -30,7 +31,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 				time.AfterFunc(c.cancelAt, func() { cancel(c.cause) })
 				ctx, stop := context.WithTimeoutCause(ctx, c.deadline, errSlow)
 				defer stop()
-				h := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					derived, stop := context.WithCancel(r.Context()) // as database/sql does
 					defer stop()
 					<-derived.Done()
@@ -53,7 +54,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 func TestSubmitOnceContextEndsWithRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var inner context.Context
-		h := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { inner = r.Context() }))
+		h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { inner = r.Context() }))
 		ctx, cancel := context.WithCancel(t.Context())
 		record(h, click().WithContext(ctx))
 		begun := time.Now()

@@ -1,6 +1,7 @@
-package httpguard
+package httpguard_test
 
 import (
+	"mime"
 	"net/http"
 	"slices"
 	"strings"
@@ -8,11 +9,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 func TestFingerprintDistinguishesRequests(t *testing.T) {
-	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
 	const body = `{"productId":1234567890123456789,"quantity":1}`
 	send := func(target, body string, header ...string) answer {
 		r := keyed("k1", body)
@@ -39,6 +41,18 @@ func TestFingerprintDistinguishesRequests(t *testing.T) {
 	}
 }
 
+// claimedPrints returns the fingerprints that Idempotent passes to its store for r.
+// The first is the one for a new record.
+func claimedPrints(t *testing.T, cfg httpguard.IdempotentConfig, r *http.Request) []fingerprint.Print {
+	t.Helper()
+	s := newService(t, cfg, idempotency.Config{})
+	r.Header.Set("Idempotency-Key", "k1")
+	isOrder(t, record(s.handler, r), false)
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	return s.store.prints
+}
+
 // Records with legacy raw-body fingerprints must still match their requests.
 // Unless a case is marked hasLegacy, its fingerprint is unchanged, so old and
 // new instances agree on it during a rolling upgrade.
@@ -51,7 +65,7 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: Fingerprint, Schemes: []*fingerprint.Scheme{plain, own}}}
+	cfg := httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{plain, own}}
 	for _, c := range []struct {
 		target, contentType, encoding, body string
 		plain, own                          fingerprint.Print
@@ -85,11 +99,11 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 			"v1:fc3879fc1be702414c72ef544644bc866a3a9049f9a99e70713896b5f848d6f8", "v7:feeffb397b0325a19b36c5fdec1e5a271c56cb3fc8d224828858570d1d25b7fa", true},
 	} {
 		r := encodedBody{c.contentType, c.encoding, c.body}.request(c.target)
-		prints, _, err := i.fingerprints(r, []byte(c.body))
-		if err != nil || !slices.Contains(prints, c.plain) || !slices.Contains(prints, c.own) {
-			t.Errorf("%s %s %.40q: %v, %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, err, c.plain, c.own)
+		prints := claimedPrints(t, cfg, r)
+		if !slices.Contains(prints, c.plain) || !slices.Contains(prints, c.own) {
+			t.Errorf("%s %s %.40q: %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, c.plain, c.own)
 		}
-		if now, err := Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.hasLegacy {
+		if now, err := httpguard.Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.hasLegacy {
 			t.Errorf("%s %s %.40q: got %s, legacy fingerprint %s, %v", c.contentType, c.encoding, c.body, now, c.plain, err)
 		}
 	}
@@ -104,12 +118,12 @@ func TestReplacedSchemeStillFindsItsRecords(t *testing.T) {
 		return s
 	}
 	v1, v2 := scheme("v1"), scheme("v2")
-	s := newService(t, IdempotentConfig{Schemes: []*fingerprint.Scheme{v1}}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{v1}}, idempotency.Config{})
 	isOrder(t, s.post(), false)
-	_, both := s.instance(IdempotentConfig{Schemes: []*fingerprint.Scheme{v2, v1}}, idempotency.Config{}, clock.NewSkewed(1))
+	_, both := s.instance(httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{v2, v1}}, idempotency.Config{}, clock.NewSkewed(1))
 	isOrder(t, record(both, keyed("k1", `{"skuId":1}`)), true)
 	wantProblem(t, record(both, keyed("k1", `{"skuId":2}`)), http.StatusUnprocessableEntity, "mismatch")
-	_, only := s.instance(IdempotentConfig{Schemes: []*fingerprint.Scheme{v2}}, idempotency.Config{}, clock.NewSkewed(1))
+	_, only := s.instance(httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{v2}}, idempotency.Config{}, clock.NewSkewed(1))
 	wantProblem(t, record(only, keyed("k1", `{"skuId":1}`)), http.StatusUnprocessableEntity, "mismatch")
 }
 
@@ -121,7 +135,8 @@ func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	byBytes := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
-		return s.Sum([]byte(r.Method), []byte(r.URL.EscapedPath()), nil, []byte(mediaType(r.Header.Get("Content-Type"))), body), nil
+		media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+		return s.Sum([]byte(r.Method), []byte(r.URL.EscapedPath()), nil, []byte(media), body), err
 	}
 	keyed := func(p encodedBody, key string) *http.Request {
 		r := p.request("/orders")
@@ -129,9 +144,9 @@ func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 		return r
 	}
 	for _, upgrading := range []bool{false, true} {
-		s := newService(t, IdempotentConfig{Fingerprint: byBytes, Schemes: []*fingerprint.Scheme{scheme}}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{Fingerprint: byBytes, Schemes: []*fingerprint.Scheme{scheme}}, idempotency.Config{})
 		before := s.handler
-		_, after := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, nil)
+		_, after := s.instance(httpguard.IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, nil)
 		for name, same := range map[string][]encodedBody{"a form": equivalentBodies(t)["a form"], "an upload": equivalentBodies(t)["an upload"]} {
 			isOrder(t, record(before, keyed(same[0], name+" before")), false)
 			isOrder(t, record(after, keyed(same[0], name+" before")), true)
@@ -154,15 +169,15 @@ func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 // fingerprint.
 func TestCustomFingerprintMatchesLegacyRecords(t *testing.T) {
 	own := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
-		p, err := Fingerprint(s, r, body)
+		p, err := httpguard.Fingerprint(s, r, body)
 		return s.Sum([]byte(p), []byte(r.Header.Get("Tenant"))), err
 	}
-	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: own, Schemes: []*fingerprint.Scheme{new(fingerprint.Scheme)}}}
+	scheme := new(fingerprint.Scheme)
 	p := equivalentBodies(t)["an upload"][0]
-	prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body))
-	was := i.Schemes[0].Sum([]byte(i.Schemes[0].Sum([]byte("POST"), []byte("/orders"), nil, []byte("multipart/form-data"), []byte(p.body))), nil)
-	if err != nil || len(prints) != 2 || prints[1] != was {
-		t.Errorf("%v, %v; want %s as the second", prints, err, was)
+	prints := claimedPrints(t, httpguard.IdempotentConfig{Fingerprint: own, Schemes: []*fingerprint.Scheme{scheme}}, p.request("/orders"))
+	was := scheme.Sum([]byte(scheme.Sum([]byte("POST"), []byte("/orders"), nil, []byte("multipart/form-data"), []byte(p.body))), nil)
+	if len(prints) != 2 || prints[1] != was {
+		t.Errorf("%v; want %s as the second", prints, was)
 	}
 }
 
@@ -176,13 +191,13 @@ func TestLegacyFingerprintDoesNotNormalizeAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := equivalentBodies(t)["an upload"][0]
-	if _, err := Fingerprint(scheme, p.request("/orders"), []byte(p.body)); err != nil {
+	if _, err := httpguard.Fingerprint(scheme, p.request("/orders"), []byte(p.body)); err != nil {
 		t.Fatal(err)
 	}
 	once := calls
 	calls = 0
-	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: Fingerprint, Schemes: []*fingerprint.Scheme{scheme}}}
-	if prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body)); err != nil || len(prints) != 2 || calls != once {
-		t.Errorf("got %v, %v after %d calls of Normalize; want 2 fingerprints after %d", prints, err, calls, once)
+	prints := claimedPrints(t, httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{scheme}}, p.request("/orders"))
+	if len(prints) != 2 || calls != once {
+		t.Errorf("got %v after %d calls of Normalize; want 2 fingerprints after %d", prints, calls, once)
 	}
 }

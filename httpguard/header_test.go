@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -130,7 +131,7 @@ func TestResponseKeepsHandlerHeaders(t *testing.T) {
 			if name == "exceeds Content-Length" && http2 {
 				continue // the HTTP/2 server sends the excess, and the client rejects it
 			}
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			s.create = handler
 			server := serve(t, s.handler, http2)
 			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -219,7 +220,7 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 			if strings.Contains(how, "flushed") || how == "multiple writes" || how == "exceeds Content-Length" {
 				continue // these depend on write boundaries, which buffering removes
 			}
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			s.create = handler
 			// TimeoutHandler sends the headers as they are when the handler
 			// returns.
@@ -244,10 +245,10 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 // problem from either middleware.
 func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, IdempotentConfig{MaxBody: 100}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{MaxBody: 100}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
 		lock := newMemoryLock()
-		server := serve(t, zipping(submitOnceOn(t, lock, SubmitConfig{}, s.handler)), http2)
+		server := serve(t, zipping(submitOnceOn(t, lock, httpguard.SubmitConfig{}, s.handler)), http2)
 		read := func(want string, header ...string) {
 			t.Helper()
 			_, body := sendRaw(t, server, "POST", "/orders", header...)
@@ -275,7 +276,7 @@ func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
 func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
-		s := newService(t, IdempotentConfig{StoreHeaders: []string{
+		s := newService(t, httpguard.IdempotentConfig{StoreHeaders: []string{
 			"X-Total", "X-Hop", "X-Outer", "Set-Cookie", "date", "traceparent", "proxy-authenticate", "X-B3-TraceId"}}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			h := w.Header()
@@ -337,7 +338,7 @@ func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
 // replays, unless the handler overrides it.
 func TestReplayKeepsOuterContentType(t *testing.T) {
 	for name, typed := range map[string]string{"unchanged": "", "set again": "application/json", "overridden": "text/plain"} {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, _ *http.Request) {
 			if typed != "" {
 				w.Header().Set("Content-Type", typed)
@@ -359,9 +360,9 @@ func TestReplayKeepsOuterContentType(t *testing.T) {
 
 // Headers from a Reconciler are filtered like those from a handler.
 func TestReconciledResponseOmitsUnstorableHeaders(t *testing.T) {
-	s := newService(t, IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
+	s := newService(t, httpguard.IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
 		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
-			return idempotency.Happened(Response{
+			return idempotency.Happened(httpguard.Response{
 				Status: http.StatusCreated,
 				Header: http.Header{"Location": {"/orders/o1"}, "X-Total": {"7"}, "Set-Cookie": {"session=secret"}, "X-Other": {"x"}},
 			}.Result()), nil
@@ -395,7 +396,7 @@ func TestHandlerKeepsValuesThatMiddlewareAddedMeanwhile(t *testing.T) {
 				guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 				server := serve(t, http.HandlerFunc(func(outer http.ResponseWriter, r *http.Request) {
 					outer.Header().Add(name, "early")
-					idempotentOn(t, guard, IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					idempotentOn(t, guard, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 						outer.Header().Add(name, "session")
 						test.change(w)
 						w.WriteHeader(http.StatusCreated)

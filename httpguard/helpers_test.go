@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -20,14 +20,30 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// user is the Principal function for all tests.
-func user(r *http.Request) string { return r.Header.Get("User") }
+// The tests state these defaults and limits themselves, so that they notice a change.
+const (
+	defaultDocs    = "https://github.com/quorumlock/quorumlock/blob/main/docs/http.md"
+	defaultMessage = "An identical request was just submitted, so this one was not processed. " +
+		"Check the result of the first request before you submit it again."
+	defaultTTL = 5 * time.Second
+	maxCodings = 5
+	maxParts   = 1000
+
+	outageThreshold = 500 * time.Millisecond // how long Quorum retries without a quorum
+	minAttempt      = 100 * time.Millisecond // how long its last retry may take
+	hungAttempt     = time.Millisecond       // how long it waits for nodes that are known to hang
+)
+
+// userHeader is the Principal function for all tests.
+func userHeader(r *http.Request) string { return r.Header.Get("User") }
 
 // serve starts a test server for h, using HTTP/2 if http2 is set.
 func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
@@ -180,7 +196,7 @@ func created(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, `{"orderId":"o1"}`)
 }
 
-func newService(t testing.TB, cfg IdempotentConfig, of idempotency.Config) *service {
+func newService(t testing.TB, cfg httpguard.IdempotentConfig, of idempotency.Config) *service {
 	t.Helper()
 	s := &service{t: t, create: created}
 	c := clock.NewSkewed(1)
@@ -191,13 +207,13 @@ func newService(t testing.TB, cfg IdempotentConfig, of idempotency.Config) *serv
 
 // instance returns another instance of the service that shares its store and
 // uses clock c.
-func (s *service) instance(cfg IdempotentConfig, of idempotency.Config, c clock.Clock) (*idempotency.Guard, http.Handler) {
+func (s *service) instance(cfg httpguard.IdempotentConfig, of idempotency.Config, c clock.Clock) (*idempotency.Guard, http.Handler) {
 	s.t.Helper()
 	of.Clock = c
 	guard := newGuard(s.t, s.store, of)
 	return guard, idempotentOn(s.t, guard, cfg, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.runs.Add(1)
-		if run := RunOf(r.Context()); run != nil {
+		if run := httpguard.RunOf(r.Context()); run != nil {
 			s.attempt.Store(run.Attempt)
 		}
 		s.create(w, r)
@@ -218,11 +234,11 @@ func (s *service) post() answer { return record(s.handler, keyed("k1", `{"skuId"
 func (s *service) claimAsCrashedOwner(lease time.Duration) {
 	s.t.Helper()
 	r := keyed("k1", `{"skuId":1}`)
-	cfg, err := IdempotentConfig{Principal: user}.withDefaults()
+	scheme, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	print, err := Fingerprint(cfg.Schemes[0], r, []byte(`{"skuId":1}`))
+	print, err := httpguard.Fingerprint(scheme, r, []byte(`{"skuId":1}`))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -236,7 +252,7 @@ func (s *service) claimAsCrashedOwner(lease time.Duration) {
 }
 
 func happened(context.Context, idempotency.Record) (idempotency.Verdict, error) {
-	return idempotency.Happened(Response{
+	return idempotency.Happened(httpguard.Response{
 		Status: http.StatusCreated,
 		Header: http.Header{"Content-Type": {"application/json"}, "Location": {"/orders/o1"}},
 		Body:   []byte(`{"orderId":"o1"}`),
@@ -323,9 +339,10 @@ var errDied = errors.New("injected store failure")
 // faultyStore is an in-memory store with fault injection.
 type faultyStore struct {
 	*memstore.Store
-	mu     sync.Mutex // guards faults and calls
+	mu     sync.Mutex // guards the fields below
 	faults map[string]fault
 	calls  map[string]int
+	prints []fingerprint.Print // those of the latest claim
 }
 
 func newFaultyStore(s *memstore.Store) *faultyStore {
@@ -368,6 +385,9 @@ func through[T any](ctx context.Context, s *faultyStore, call string, carryOut f
 }
 
 func (s *faultyStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+	s.mu.Lock()
+	s.prints = append([]fingerprint.Print{r.Fingerprint}, r.Alternates...)
+	s.mu.Unlock()
 	return through(ctx, s, "claim", func() (idempotency.Claim, error) { return s.Store.Claim(ctx, r) })
 }
 
@@ -399,25 +419,25 @@ func newGuard(t testing.TB, store idempotency.Store, cfg idempotency.Config) *id
 	return guard
 }
 
-// idempotentOn wraps next in the Idempotent middleware. Principal defaults to user.
-func idempotentOn(t testing.TB, guard *idempotency.Guard, cfg IdempotentConfig, next http.Handler) http.Handler {
+// idempotentOn wraps next in the Idempotent middleware. Principal defaults to userHeader.
+func idempotentOn(t testing.TB, guard *idempotency.Guard, cfg httpguard.IdempotentConfig, next http.Handler) http.Handler {
 	t.Helper()
 	if cfg.Principal == nil {
-		cfg.Principal = user
+		cfg.Principal = userHeader
 	}
-	wrap, err := Idempotent(guard, cfg)
+	wrap, err := httpguard.Idempotent(guard, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return wrap(next)
 }
 
-func submitOnceOn(t testing.TB, lock Locker, cfg SubmitConfig, next http.Handler) http.Handler {
+func submitOnceOn(t testing.TB, lock httpguard.Locker, cfg httpguard.SubmitConfig, next http.Handler) http.Handler {
 	t.Helper()
 	if cfg.Principal == nil {
-		cfg.Principal = user
+		cfg.Principal = userHeader
 	}
-	wrap, err := SubmitOnce(lock, cfg)
+	wrap, err := httpguard.SubmitOnce(lock, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -474,14 +494,14 @@ func newMemoryLock() *memoryLock {
 	return &memoryLock{memoryState: &memoryState{held: map[string]*memoryLease{}}}
 }
 
-func (m *memoryLock) WithTTL(ttl time.Duration) (Locker, error) {
+func (m *memoryLock) WithTTL(ttl time.Duration) (httpguard.Locker, error) {
 	if ttl > time.Minute {
 		return nil, fmt.Errorf("%w: ttl %v: want at most a minute", redlock.ErrInvalid, ttl)
 	}
 	return &memoryLock{m.memoryState, ttl}, nil
 }
 
-func (m *memoryLock) TryAcquire(ctx context.Context, key string) (Lease, error) {
+func (m *memoryLock) TryAcquire(ctx context.Context, key string) (httpguard.Lease, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := ctx.Err(); err != nil {

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"io"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
@@ -36,7 +37,7 @@ func TestIdempotentRunsOnceAcrossInstances(t *testing.T) {
 		guard := newGuard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{
 			Lease: time.Minute, StoreTimeout: 10 * time.Second, // tolerate a slow test machine
 		})
-		return idempotentOn(t, guard, IdempotentConfig{}, handler)
+		return idempotentOn(t, guard, httpguard.IdempotentConfig{}, handler)
 	}
 	a, b := serve(t, instance(), false), serve(t, instance(), true)
 

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestKeysAreScopedToPrincipal(t *testing.T) {
-	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
 	for _, c := range []struct {
 		user, key string
 		replayed  bool
@@ -42,7 +43,7 @@ func TestKeysAreScopedToPrincipal(t *testing.T) {
 // A shortened principal must not collide with another long principal or with
 // one that equals its shortened form.
 func TestLongPrincipalsDoNotCollide(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	long := strings.Repeat("p", 300)
 	digest := sha256.Sum256([]byte(long))
 	for n, principal := range []string{long, long + "p", long[:255], fmt.Sprintf("%s ~%x", long[:128], digest)} {
@@ -58,7 +59,7 @@ func TestLongPrincipalsDoNotCollide(t *testing.T) {
 }
 
 func TestKeysAreScopedToOperation(t *testing.T) {
-	s := newService(t, IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
 	long := "/loc/" + strings.Repeat("x", 400)
 	for _, replayed := range []bool{false, true} {
 		for _, c := range []struct{ method, path string }{
@@ -73,7 +74,7 @@ func TestKeysAreScopedToOperation(t *testing.T) {
 
 // The record is found even if the handler modifies the request.
 func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	var bodies []string
 	inner := http.StripPrefix("/api", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -86,7 +87,7 @@ func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
 		r.Header.Del("Idempotency-Key")
 		r.URL.Path = "/rewritten"
 		if len(bodies) == 1 {
-			RunOf(r.Context()).Means(NoEffect)
+			httpguard.RunOf(r.Context()).Means(httpguard.NoEffect)
 			http.Error(w, "no", http.StatusInternalServerError)
 			return
 		}
@@ -110,7 +111,7 @@ func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
 
 func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		ctx, hangUp := context.WithCancel(t.Context())
 		gone := make(chan struct{}) // closed when the server detects the disconnect
 		stored := make(chan struct{})
@@ -144,7 +145,7 @@ func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
 func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		const n = 100
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		end := make(chan struct{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			<-end
@@ -194,10 +195,10 @@ func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
 // has no effect.
 func TestClientsClockDoesNotMatter(t *testing.T) {
 	for _, by := range []time.Duration{-time.Hour, time.Hour} {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		wrong := clock.NewSkewed(1)
 		wrong.Step(by)
-		_, other := s.instance(IdempotentConfig{}, idempotency.Config{}, wrong)
+		_, other := s.instance(httpguard.IdempotentConfig{}, idempotency.Config{}, wrong)
 		begun, end := make(chan struct{}), make(chan struct{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			close(begun)
@@ -232,20 +233,20 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 		{"500", answers(500), "409 outcome-unknown", 1},
 		{"panic", func(http.ResponseWriter, *http.Request) { panic("boom") }, "409 outcome-unknown", 1},
 		{"committed, then 500", func(w http.ResponseWriter, r *http.Request) {
-			RunOf(r.Context()).Means(Final)
+			httpguard.RunOf(r.Context()).Means(httpguard.Final)
 			http.Error(w, "no", http.StatusInternalServerError)
 		}, "500", 1},
 		{"NoEffect, then 500", func(w http.ResponseWriter, r *http.Request) {
-			RunOf(r.Context()).Means(NoEffect)
+			httpguard.RunOf(r.Context()).Means(httpguard.NoEffect)
 			http.Error(w, "no", http.StatusInternalServerError)
 		}, "500", 2},
 		{"Ambiguous, then 409", func(w http.ResponseWriter, r *http.Request) {
-			RunOf(r.Context()).Means(Ambiguous)
+			httpguard.RunOf(r.Context()).Means(httpguard.Ambiguous)
 			http.Error(w, "no", http.StatusConflict)
 		}, "409 outcome-unknown", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			s.create = c.create
 			recorded(s.handler, keyed("k1", `{"skuId":1}`))
 			checkAnswer(t, s.post(), c.want)
@@ -254,8 +255,8 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 			}
 		})
 	}
-	var none *Run
-	none.Means(Final) // as for a request without a key
+	var none *httpguard.Run
+	none.Means(httpguard.Final) // as for a request without a key
 }
 
 // However the handler responds, its record is completed or freed when it
@@ -290,7 +291,7 @@ func TestHandlerReturnLeavesNoKeyInProgress(t *testing.T) {
 		}, 202},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			s.create = c.create
 			server := serve(t, s.handler, false)
 			first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
@@ -304,7 +305,7 @@ func TestHandlerReturnLeavesNoKeyInProgress(t *testing.T) {
 }
 
 func TestGoexitLeavesNoKeyInProgress(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	s.create = func(http.ResponseWriter, *http.Request) { runtime.Goexit() }
 	ended := make(chan struct{})
 	go func() {
@@ -344,7 +345,7 @@ func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 		for _, f := range c.faults {
 			t.Run(fmt.Sprint(c.call, f), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
-					s := newService(t, IdempotentConfig{}, idempotency.Config{})
+					s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 					s.create = c.handler
 					s.store.set(f, c.call)
 					check := func(when, want string) {
@@ -376,7 +377,7 @@ func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 // Authorization runs first, so a caller who has lost access cannot obtain a
 // replay.
 func TestReplayRequiresAuthorization(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	allowed := true
 	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !allowed {
@@ -395,9 +396,9 @@ func TestReplayRequiresAuthorization(t *testing.T) {
 func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
 	lock := newMemoryLock()
 	lock.released = make(chan string, 1)
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	s.create = answers(http.StatusTooManyRequests) // frees the key
-	h := submitOnceOn(t, lock, SubmitConfig{}, s.handler)
+	h := submitOnceOn(t, lock, httpguard.SubmitConfig{}, s.handler)
 	heap := func(round int) int {
 		for i := range 3000 {
 			body := fmt.Sprintf("[%d,%d]", round, i)
@@ -421,7 +422,7 @@ func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
 
 func TestRunAgainRepeatsOnlyInterruptedRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{Reconciler: idempotency.RunAgain})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: idempotency.RunAgain})
 		s.claimAsCrashedOwner(time.Second)
 		wantProblem(t, s.post(), http.StatusConflict, "in-progress")
 		time.Sleep(2 * time.Second)

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"errors"
@@ -8,36 +8,37 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
 func TestIdempotentConfigIsChecked(t *testing.T) {
 	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
-	for want, cfg := range map[string]IdempotentConfig{
+	for want, cfg := range map[string]httpguard.IdempotentConfig{
 		"Principal":                  {},
-		"Methods":                    {Principal: user, Methods: []string{"POST", "GET"}},
-		"MaxBody":                    {Principal: user, MaxBody: -1},
-		"MaxResponse":                {Principal: user, MaxResponse: -1},
-		"Statuses":                   {Principal: user, Statuses: 2},
-		"RunDegraded":                {Principal: user, RunDegraded: true, StrictPersist: true},
-		"Wait":                       {Principal: user, Wait: -1},
-		"KeylessWindow is":           {Principal: user, KeylessWindow: 2*time.Second - 1},
-		"KeylessWindow and Required": {Principal: user, KeylessWindow: time.Minute, Required: true},
-		"DocsURL":                    {Principal: user, DocsURL: "docs"},
+		"Methods":                    {Principal: userHeader, Methods: []string{"POST", "GET"}},
+		"MaxBody":                    {Principal: userHeader, MaxBody: -1},
+		"MaxResponse":                {Principal: userHeader, MaxResponse: -1},
+		"Statuses":                   {Principal: userHeader, Statuses: 2},
+		"RunDegraded":                {Principal: userHeader, RunDegraded: true, StrictPersist: true},
+		"Wait":                       {Principal: userHeader, Wait: -1},
+		"KeylessWindow is":           {Principal: userHeader, KeylessWindow: 2*time.Second - 1},
+		"KeylessWindow and Required": {Principal: userHeader, KeylessWindow: time.Minute, Required: true},
+		"DocsURL":                    {Principal: userHeader, DocsURL: "docs"},
 	} {
-		if _, err := Idempotent(guard, cfg); err == nil || !strings.Contains(err.Error(), "IdempotentConfig."+want) {
+		if _, err := httpguard.Idempotent(guard, cfg); err == nil || !strings.Contains(err.Error(), "IdempotentConfig."+want) {
 			t.Errorf("want an error about %s, got %v", want, err)
 		}
 	}
-	if _, err := Idempotent(nil, IdempotentConfig{Principal: user}); err == nil {
+	if _, err := httpguard.Idempotent(nil, httpguard.IdempotentConfig{Principal: userHeader}); err == nil {
 		t.Error("without a guard: no error")
 	}
 }
 
 func TestCurrentReplacesReplayedResponse(t *testing.T) {
 	var fails error
-	s := newService(t, IdempotentConfig{Current: func(r *http.Request, stored Response) (Response, error) {
+	s := newService(t, httpguard.IdempotentConfig{Current: func(r *http.Request, stored httpguard.Response) (httpguard.Response, error) {
 		stored.Body = []byte(`{"orderId":"o1","status":"PAID"}`)
 		return stored, fails
 	}}, idempotency.Config{})
@@ -50,7 +51,7 @@ func TestCurrentReplacesReplayedResponse(t *testing.T) {
 }
 
 func TestRedactAppliesOnlyToReplays(t *testing.T) {
-	s := newService(t, IdempotentConfig{Redact: func(r *Response) {
+	s := newService(t, httpguard.IdempotentConfig{Redact: func(r *httpguard.Response) {
 		copy(r.Body, "****")
 		r.Header.Del("Location")
 	}}, idempotency.Config{})
@@ -68,7 +69,7 @@ func TestRedactAppliesOnlyToReplays(t *testing.T) {
 
 // In-place changes by Redact must not affect the first response.
 func TestRedactInPlaceKeepsFirstResponse(t *testing.T) {
-	s := newService(t, IdempotentConfig{Redact: func(r *Response) { r.Header["Location"][0] = "/cards/****" }}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Redact: func(r *httpguard.Response) { r.Header["Location"][0] = "/cards/****" }}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Location", "/cards/4000") }
 	server := serve(t, s.handler, false)
 	for _, want := range []string{"/cards/4000", "/cards/****"} {
@@ -80,7 +81,7 @@ func TestRedactInPlaceKeepsFirstResponse(t *testing.T) {
 
 // The handler does not run if Operation returns an empty name.
 func TestOperationMustHaveAName(t *testing.T) {
-	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "" }}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{Operation: func(*http.Request) string { return "" }}, idempotency.Config{})
 	wantProblem(t, s.post(), http.StatusInternalServerError, "misconfigured")
 	if s.runs.Load() != 0 {
 		t.Error("the handler ran")

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
@@ -19,7 +20,7 @@ import (
 type situation struct {
 	row     int
 	name    string
-	cfg     IdempotentConfig
+	cfg     httpguard.IdempotentConfig
 	guard   idempotency.Config
 	run     func(s *service) answer // sets up the situation and returns the response to check
 	draft   string                  // expected response with Draft, in the format of checkAnswer
@@ -42,7 +43,7 @@ func situations() []situation {
 		{row: 1, name: "first request", run: (*service).post, draft: order201, runs: 1},
 		{row: 2, name: "done", run: func(s *service) answer { s.post(); return s.post() }, draft: replay201, runs: 1},
 		{
-			row: 3, name: "running", cfg: IdempotentConfig{StatusURL: byKey}, run: func(s *service) answer {
+			row: 3, name: "running", cfg: httpguard.IdempotentConfig{StatusURL: byKey}, run: func(s *service) answer {
 				s.create = slow(10 * time.Second).ServeHTTP
 				go s.post()
 				time.Sleep(5500 * time.Millisecond)
@@ -84,7 +85,7 @@ func situations() []situation {
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink},
 		},
 		{
-			row: 5, name: "required key missing", cfg: IdempotentConfig{Required: true},
+			row: 5, name: "required key missing", cfg: httpguard.IdempotentConfig{Required: true},
 			run:   func(s *service) answer { return record(s.handler, request("POST", "/orders", "{}")) },
 			draft: "400 key-missing", headers: []string{docsLink},
 		},
@@ -105,7 +106,7 @@ func situations() []situation {
 			draft: "400 key-invalid", headers: []string{docsLink},
 		},
 		{
-			row: 7, name: "large body", cfg: IdempotentConfig{MaxBody: 10},
+			row: 7, name: "large body", cfg: httpguard.IdempotentConfig{MaxBody: 10},
 			run:   func(s *service) answer { return record(s.handler, keyed("k1", `{"skuId":1234}`)) },
 			draft: "413 body-too-large", headers: []string{"Connection: close"},
 		},
@@ -136,7 +137,7 @@ func situations() []situation {
 			draft: order201, runs: 1,
 		},
 		{
-			row: 11, name: "owner crashed, no Reconciler", cfg: IdempotentConfig{StatusURL: byKey},
+			row: 11, name: "owner crashed, no Reconciler", cfg: httpguard.IdempotentConfig{StatusURL: byKey},
 			run: func(s *service) answer {
 				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
@@ -145,7 +146,7 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30", statusURL},
 		},
 		{
-			row: 11, name: "unknown, before next reconciliation", cfg: IdempotentConfig{StatusURL: byKey},
+			row: 11, name: "unknown, before next reconciliation", cfg: httpguard.IdempotentConfig{StatusURL: byKey},
 			run: func(s *service) answer {
 				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
@@ -160,11 +161,11 @@ func situations() []situation {
 			draft: "503 store-unavailable", headers: []string{"Retry-After"},
 		},
 		{
-			row: 13, name: "store unavailable with RunDegraded", cfg: IdempotentConfig{RunDegraded: true},
+			row: 13, name: "store unavailable with RunDegraded", cfg: httpguard.IdempotentConfig{RunDegraded: true},
 			run: func(s *service) answer {
 				down(s)
 				s.create = func(w http.ResponseWriter, r *http.Request) {
-					if !RunOf(r.Context()).Degraded {
+					if !httpguard.RunOf(r.Context()).Degraded {
 						s.t.Error("Run.Degraded is false, want true")
 					}
 					created(w, r)
@@ -189,12 +190,12 @@ func situations() []situation {
 			draft: order201, runs: 1,
 		},
 		{
-			row: 14, name: "not stored with StrictPersist", cfg: IdempotentConfig{StrictPersist: true},
+			row: 14, name: "not stored with StrictPersist", cfg: httpguard.IdempotentConfig{StrictPersist: true},
 			run:   func(s *service) answer { s.store.set(dead, "complete"); return s.post() },
 			draft: "503 store-unavailable", headers: []string{"Retry-After"}, runs: 1,
 		},
 		{
-			row: 14, name: "500 and MarkUnknown fails", cfg: IdempotentConfig{StrictPersist: true},
+			row: 14, name: "500 and MarkUnknown fails", cfg: httpguard.IdempotentConfig{StrictPersist: true},
 			run:   func(s *service) answer { s.store.set(dead, "unknown"); s.create = answers(500); return s.post() },
 			draft: "500", runs: 1,
 		},
@@ -281,16 +282,16 @@ func situations() []situation {
 			draft: order201, runs: 5,
 		},
 		{
-			row: 19, name: "large response", cfg: IdempotentConfig{MaxResponse: 10},
+			row: 19, name: "large response", cfg: httpguard.IdempotentConfig{MaxResponse: 10},
 			run: (*service).post, draft: order201, runs: 1,
 		},
 		{
-			row: 19, name: "after a large response", cfg: IdempotentConfig{MaxResponse: 10},
+			row: 19, name: "after a large response", cfg: httpguard.IdempotentConfig{MaxResponse: 10},
 			run:   func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
-			row: 19, name: "after a large response whose headers are small", cfg: IdempotentConfig{MaxResponse: 100},
+			row: 19, name: "after a large response whose headers are small", cfg: httpguard.IdempotentConfig{MaxResponse: 100},
 			run: func(s *service) answer {
 				s.create = func(w http.ResponseWriter, r *http.Request) {
 					w.Header().Set("Location", "/orders/o1")
@@ -302,7 +303,7 @@ func situations() []situation {
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
-			row: 19, name: "after a response with large headers", cfg: IdempotentConfig{MaxResponse: 20},
+			row: 19, name: "after a response with large headers", cfg: httpguard.IdempotentConfig{MaxResponse: 20},
 			run:   func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
@@ -335,7 +336,7 @@ func situations() []situation {
 }
 
 func TestResponsesMatchDocumentedTable(t *testing.T) {
-	for _, statuses := range []Statuses{Draft07, Accepted} {
+	for _, statuses := range []httpguard.Statuses{httpguard.Draft07, httpguard.Accepted} {
 		seen := map[int]bool{}
 		for _, c := range situations() {
 			seen[c.row] = true
@@ -345,7 +346,7 @@ func TestResponsesMatchDocumentedTable(t *testing.T) {
 					s := newService(t, c.cfg, c.guard)
 					a := c.run(s)
 					want := c.draft
-					if statuses == Accepted && c.accept != "" {
+					if statuses == httpguard.Accepted && c.accept != "" {
 						want = c.accept
 					}
 					checkAnswer(t, a, want)
@@ -393,18 +394,18 @@ func TestKeyInvalidProblemNamesCause(t *testing.T) {
 	long := strings.Repeat("k", 256)
 	for _, c := range []struct {
 		name, line, want string
-		cfg              IdempotentConfig
+		cfg              httpguard.IdempotentConfig
 	}{
-		{"quoted", `"k1"`, "", IdempotentConfig{}},
-		{"bare", `k1`, "", IdempotentConfig{}},
-		{"longest", long[1:], "", IdempotentConfig{}},
-		{"too long", long, "256 bytes", IdempotentConfig{}},
-		{"parameters", `"k1"; a=1`, "", IdempotentConfig{}},
-		{"malformed parameter", `"k1"; A=1`, "parameters", IdempotentConfig{}},
-		{"unquoted with StrictSyntax", `k1`, "quotes", IdempotentConfig{StrictSyntax: true}},
-		{"violates KeyPattern", `"short"`, "match", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"matches KeyPattern", `"0123456789abcdef"`, "", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"quoted with StrictSyntax", `"k1"`, "", IdempotentConfig{StrictSyntax: true}},
+		{"quoted", `"k1"`, "", httpguard.IdempotentConfig{}},
+		{"bare", `k1`, "", httpguard.IdempotentConfig{}},
+		{"longest", long[1:], "", httpguard.IdempotentConfig{}},
+		{"too long", long, "256 bytes", httpguard.IdempotentConfig{}},
+		{"parameters", `"k1"; a=1`, "", httpguard.IdempotentConfig{}},
+		{"malformed parameter", `"k1"; A=1`, "parameters", httpguard.IdempotentConfig{}},
+		{"unquoted with StrictSyntax", `k1`, "quotes", httpguard.IdempotentConfig{StrictSyntax: true}},
+		{"violates KeyPattern", `"short"`, "match", httpguard.IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"matches KeyPattern", `"0123456789abcdef"`, "", httpguard.IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"quoted with StrictSyntax", `"k1"`, "", httpguard.IdempotentConfig{StrictSyntax: true}},
 	} {
 		s := newService(t, c.cfg, idempotency.Config{})
 		a := record(s.handler, keyed(c.line, "{}"))
@@ -425,7 +426,7 @@ func TestOutcomeUnknownNamesOperatorOnlyWithoutReconciler(t *testing.T) {
 	}
 	for _, reconciler := range []idempotency.Reconciler{nil, cannotTell} {
 		bubble.Test(t, func(t *testing.T) {
-			s := newService(t, IdempotentConfig{}, idempotency.Config{Reconciler: reconciler})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: reconciler})
 			s.create = answers(http.StatusInternalServerError)
 			s.post()
 			a := s.post()

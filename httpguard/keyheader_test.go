@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"fmt"
@@ -6,121 +6,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-func TestParseKeyFollowsDraft(t *testing.T) {
-	for _, c := range []struct {
-		lines []string
-		want  string // empty if the key is invalid
-		loose bool   // valid only without StrictSyntax
-	}{
-		{[]string{`"8e03978e-40d5"`}, "8e03978e-40d5", false},
-		{[]string{`8e03978e-40d5`}, "8e03978e-40d5", true},
-		{[]string{"\t \"a b\" "}, "a b", false},
-		{[]string{`"a\"b\\c"`}, `a"b\c`, false},
-		{[]string{`"a;b,c"`}, "a;b,c", false},
-		{[]string{`:a=b/c+d%e~`}, ":a=b/c+d%e~", true},
-		{[]string{`"` + strings.Repeat(`\"`, 255) + `"`}, strings.Repeat(`"`, 255), false},
-		{nil, "", false},
-		{[]string{"a", "a"}, "", false},
-		{[]string{""}, "", false},
-		{[]string{`""`}, "", false},
-		{[]string{`"`}, "", false},
-		{[]string{`"a`}, "", false},
-		{[]string{`"a\"`}, "", false},
-		{[]string{`"a\n"`}, "", false},
-		{[]string{`"a"b`}, "", false},
-		{[]string{`"a" `}, "a", false},
-		{[]string{`"a";p=1`}, "a", false},
-		{[]string{`"a;b";v;w=?1; *x=-1.5;y="\"; ";z=:YQ==:;t=a/b;d=@-1;u=%"f%c3%bc"`}, "a;b", false},
-		{[]string{`"a";P=1`}, "", false},
-		{[]string{`"a";p=`}, "", false},
-		{[]string{`"a";p="`}, "", false},
-		{[]string{`"a";`}, "", false},
-		{[]string{`"a" ;p=1`}, "", false},
-		{[]string{`"a";p=1, "b"`}, "", false},
-		{[]string{`"a";p=1,"b";p=1`}, "", false},
-		{[]string{`"";p=1`}, "", false},
-		{[]string{`"a", "b"`}, "", false},
-		{[]string{`a,b`}, "", false},
-		{[]string{`a;p=1`}, "a", true},
-		{[]string{`a;p=1,b`}, "", false},
-		{[]string{`;p=1`}, "", false},
-		{[]string{`a b`}, "", false},
-		{[]string{`a"`}, "", false},
-		{[]string{"a\x7f"}, "", false},
-		{[]string{"\"a\x00\""}, "", false},
-		{[]string{`"ä"`}, "", false},
-		{[]string{`ä`}, "", false},
-		{[]string{strings.Repeat("k", 256)}, "", false},
-	} {
-		for _, strict := range []bool{false, true} {
-			want := c.want
-			if strict && c.loose {
-				want = ""
-			}
-			got, err := parseKey(c.lines, strict)
-			if got != want || (err == nil) != (want != "") {
-				t.Errorf("%q, strict %t: %q, %v; want %q", c.lines, strict, got, err, want)
-			}
-		}
-	}
-}
-
-// FuzzParseKey checks that every accepted key is valid in a record and parses
-// to the same value when quoted.
-func FuzzParseKey(f *testing.F) {
-	f.Add(`"a\"b"`)
-	f.Add(`abc`)
-	f.Add(`"a";p=1`)
-	f.Fuzz(func(t *testing.T, line string) {
-		key, err := parseKey([]string{line}, false)
-		if err != nil {
-			return
-		}
-		if len(key) == 0 || len(key) > 255 || strings.ContainsFunc(key, func(c rune) bool { return c < ' ' || c > '~' }) {
-			t.Errorf("%q parsed as invalid key %q", line, key)
-		}
-		quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(key) + `"`
-		if again, err := parseKey([]string{quoted}, true); again != key || err != nil {
-			t.Errorf("%q in quotes is %q, %v", key, again, err)
-		}
-	})
-}
-
 func TestQuotedAndBareAreTheSameKey(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	isOrder(t, record(s.handler, keyed(`k1`, "{}")), false)
 	isOrder(t, record(s.handler, keyed(`"k1"`, "{}")), true)
 	isOrder(t, record(s.handler, keyed(` "k1"	`, "{}")), true)
 }
 
-func TestParseKeyNamesInvalidCharacter(t *testing.T) {
-	for text, want := range map[string]string{
-		`é`:       `character 'é' at offset 0 is not printable ASCII`,
-		`"a€"`:    `character '€' at offset 2 is not printable ASCII`,
-		"a\xe9":   `byte 0xe9 at offset 1 is not printable ASCII`, // é in Latin-1, as browsers send it
-		"a\u200b": `character '\u200b' at offset 1 is not printable ASCII`,
-		`a b`:     `character ' ' at offset 1 is not allowed in an unquoted key`,
-	} {
-		if _, err := parseKey([]string{text}, false); err == nil || err.Error() != want {
-			t.Errorf("%q: got %v, want %s", text, err, want)
-		}
-	}
-}
-
 func TestKeyHeaderIsConfigurable(t *testing.T) {
 	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
-	idempotent, err := Idempotent(guard, IdempotentConfig{Principal: user, Required: true, KeyHeader: "x-request-id"})
+	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: userHeader, Required: true, KeyHeader: "x-request-id"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	lock := newMemoryLock()
-	once, err := SubmitOnce(lock, SubmitConfig{
-		Principal: user, KeyHeader: "X-Request-Id",
-		Decided: func(r *http.Request, _ Decision, _ error) {
+	once, err := httpguard.SubmitOnce(lock, httpguard.SubmitConfig{
+		Principal: userHeader, KeyHeader: "X-Request-Id",
+		Decided: func(r *http.Request, _ httpguard.Decision, _ error) {
 			if r.Header.Get("X-Request-Id") != "" {
 				t.Error("SubmitOnce guarded a request with a key")
 			}
@@ -150,10 +57,10 @@ func TestKeyHeaderIsConfigurable(t *testing.T) {
 	}
 
 	for _, name := range []string{"Idempotency Key", "Key:", "Schlüssel", " "} {
-		if _, err := Idempotent(guard, IdempotentConfig{Principal: user, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "IdempotentConfig.KeyHeader") {
+		if _, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: userHeader, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "IdempotentConfig.KeyHeader") {
 			t.Errorf("Idempotent with KeyHeader %q: got %v, want a KeyHeader error", name, err)
 		}
-		if _, err := SubmitOnce(lock, SubmitConfig{Principal: user, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "SubmitConfig.KeyHeader") {
+		if _, err := httpguard.SubmitOnce(lock, httpguard.SubmitConfig{Principal: userHeader, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "SubmitConfig.KeyHeader") {
 			t.Errorf("SubmitOnce with KeyHeader %q: got %v, want a KeyHeader error", name, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -17,7 +18,7 @@ import (
 
 const clickWindow = 2 * time.Second
 
-var forClicks = IdempotentConfig{Wait: 20 * time.Second, KeylessWindow: clickWindow}
+var forClicks = httpguard.IdempotentConfig{Wait: 20 * time.Second, KeylessWindow: clickWindow}
 
 // click returns an order without a key.
 func click() *http.Request { return request("POST", "/orders", `{"skuId":1}`) }
@@ -55,7 +56,7 @@ func TestDoubleClickGivesOneOrderAndItsConfirmation(t *testing.T) {
 				_, other := s.instance(forClicks, idempotency.Config{Seal: seal}, clock.NewSkewed(1))
 				keys := map[idempotency.Key]bool{}
 				s.create = func(w http.ResponseWriter, r *http.Request) {
-					keys[RunOf(r.Context()).Key] = true
+					keys[httpguard.RunOf(r.Context()).Key] = true
 					time.Sleep(takes)
 					if r.Context().Err() == nil {
 						created(w, r)
@@ -81,9 +82,9 @@ func TestDoubleClickGivesOneOrderAndItsConfirmation(t *testing.T) {
 }
 
 func TestWindowedOutcomeDecidesWhetherDuplicateRuns(t *testing.T) {
-	means := func(e Effect, status int) http.HandlerFunc {
+	means := func(e httpguard.Effect, status int) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
-			RunOf(r.Context()).Means(e)
+			httpguard.RunOf(r.Context()).Means(e)
 			w.WriteHeader(status)
 		}
 	}
@@ -94,8 +95,8 @@ func TestWindowedOutcomeDecidesWhetherDuplicateRuns(t *testing.T) {
 	}{
 		"redirect":              {answers(303), 303, 1},
 		"rejection":             {answers(402), 201, 2},
-		"rejection with effect": {means(Final, 402), 402, 1},
-		"harmless failure":      {means(NoEffect, 503), 201, 2},
+		"rejection with effect": {means(httpguard.Final, 402), 402, 1},
+		"harmless failure":      {means(httpguard.NoEffect, 503), 201, 2},
 		"failure":               {answers(500), 409, 1},
 		"timeout":               {answers(408), 409, 1},
 		"panic":                 {panics, 409, 1},
@@ -169,7 +170,7 @@ func TestWindowedIdentity(t *testing.T) {
 		return r
 	}
 	post := func(path, body string) *http.Request { return request("POST", path, body) }
-	bodyOnly := IdempotentConfig{
+	bodyOnly := httpguard.IdempotentConfig{
 		Operation: func(*http.Request) string { return "cancel" },
 		Fingerprint: func(s *fingerprint.Scheme, _ *http.Request, body []byte) (fingerprint.Print, error) {
 			return s.Sum(body), nil
@@ -177,12 +178,12 @@ func TestWindowedIdentity(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		a, b *http.Request
-		cfg  IdempotentConfig
+		cfg  httpguard.IdempotentConfig
 		runs int64
 	}{
 		"equivalent JSON":    {a: click(), b: post("/orders", `{ "skuId": 1.0 }`), runs: 1},
 		"invalid JSON":       {a: post("/orders", "{"), b: post("/orders", "{"), runs: 1},
-		"other boundary":     {a: uploadRequest(t), b: uploadRequest(t), cfg: IdempotentConfig{Upgrading: true}, runs: 1},
+		"other boundary":     {a: uploadRequest(t), b: uploadRequest(t), cfg: httpguard.IdempotentConfig{Upgrading: true}, runs: 1},
 		"other invalid JSON": {a: post("/orders", "{"), b: post("/orders", "["), runs: 2},
 		"other body":         {a: click(), b: post("/orders", `{"skuId":2}`), runs: 2},
 		"other query":        {a: post("/orders?a", "{}"), b: post("/orders?b", "{}"), runs: 2},
@@ -202,7 +203,7 @@ func TestWindowedIdentity(t *testing.T) {
 }
 
 func TestKeyCannotNameWindowedRecord(t *testing.T) {
-	s := newService(t, IdempotentConfig{KeylessWindow: time.Hour}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{KeylessWindow: time.Hour}, idempotency.Config{})
 	record(s.handler, click())
 	for stored := range s.store.List(t.Context(), idempotency.Filter{}) {
 		wantProblem(t, record(s.handler, keyed(stored.Key.Value, `{"skuId":1}`)), 400, "key-invalid")
@@ -214,8 +215,8 @@ func TestKeyCannotNameWindowedRecord(t *testing.T) {
 
 func TestKeylessProblemsAssumeNoKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, IdempotentConfig{
-			KeylessWindow: time.Minute, Statuses: Accepted,
+		s := newService(t, httpguard.IdempotentConfig{
+			KeylessWindow: time.Minute, Statuses: httpguard.Accepted,
 			StatusURL: func(*http.Request, idempotency.Key) string { return "/status" },
 		}, idempotency.Config{})
 		want := func(status int, name, retryAfter string) {

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -54,7 +55,7 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	servers, locker := quorumOf(t)
 	o := newOrder()
-	s := serve(t, submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, RequireLock: true}, o), false)
+	s := serve(t, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, RequireLock: true}, o), false)
 	first := make(chan answer, 1)
 	go func() { first <- send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
 	await(t, o.begun)
@@ -100,9 +101,9 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 	o := newOrder()
 	close(o.end)
 	var last error
-	decided := func(_ *http.Request, _ Decision, err error) { last = err }
-	strict := submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, RequireLock: true, Decided: decided}, o)
-	lenient := submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, Decided: decided}, o)
+	decided := func(_ *http.Request, _ httpguard.Decision, err error) { last = err }
+	strict := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, RequireLock: true, Decided: decided}, o)
+	lenient := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Decided: decided}, o)
 	const key = "submit:u1:POST:/orders:44136fa355b3678a"
 	steal := func(server *redisproc.Server) {
 		t.Helper()
@@ -141,7 +142,7 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 
 func TestQuorumRejectsUnsupportedTTL(t *testing.T) {
 	_, locker := quorumOf(t)
-	_, err := SubmitOnce(Quorum(locker), SubmitConfig{Principal: user, TTL: time.Hour})
+	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: userHeader, TTL: time.Hour})
 	if !errors.Is(err, redlock.ErrInvalid) {
 		t.Errorf("TTL above MaxTTL: %v", err)
 	}
@@ -173,7 +174,7 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer locker.Close(context.Background())
-			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, Renew: true, Decided: told.count}, handler))
+			instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Renew: true, Decided: told.count}, handler))
 		}
 		answered := make(chan int, 200)
 		for n := range 200 {
@@ -185,7 +186,7 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 		close(end)
 		await(t, answered)
 		if runs.Load() != 1 {
-			t.Errorf("round trip %v: %d runs, %d admitted, %d bypassed", roundTrip, runs.Load(), told[Admitted].Load(), told[Bypassed].Load())
+			t.Errorf("round trip %v: %d runs, %d admitted, %d bypassed", roundTrip, runs.Load(), told[httpguard.Admitted].Load(), told[httpguard.Bypassed].Load())
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -31,7 +32,7 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 				released.Add(1)
 			},
 		})
-		h := submitOnceOn(t, Quorum(locker), SubmitConfig{Window: true, RequireLock: true}, slow(100*time.Millisecond))
+		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, slow(100*time.Millisecond))
 		if got := status(h); got != http.StatusOK {
 			t.Fatalf("first: %d", got)
 		}
@@ -58,7 +59,7 @@ func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
 			locker := lockerOn(t, newMemoryNodes(), nil)
-			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
+			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
 			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
 			go status(h)
 			time.Sleep(4900 * time.Millisecond)
@@ -86,7 +87,7 @@ func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 		for i, n := range nodes[:2] {
 			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
 		}
-		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
+		if got := status(submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
 			t.Errorf("got %d, want 200 because no other client holds a quorum", got)
 		}
 	})
@@ -99,7 +100,7 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 		var instances []http.Handler
 		for range 2 {
 			locker := lockerOn(t, nodes, nil)
-			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true}, slow(3*time.Second)))
+			instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true}, slow(3*time.Second)))
 		}
 		first := make(chan int)
 		go func() { first <- status(instances[0]) }()
@@ -120,7 +121,7 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 func TestQuorumIgnoresMaxWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()
-		locker := Quorum(lockerOn(t, nodes, nil).WithMaxWait(time.Millisecond))
+		locker := httpguard.Quorum(lockerOn(t, nodes, nil).WithMaxWait(time.Millisecond))
 		for _, n := range nodes {
 			n.Set(func(b *nodetest.Behaviour) { b.Late = 5 * time.Millisecond })
 		}
@@ -136,7 +137,7 @@ func TestQuorumFailsFastDuringOutage(t *testing.T) {
 		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
-		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))
+		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))
 		waits := func(want int, least, most time.Duration) {
 			t.Helper()
 			begun := time.Now()
@@ -169,7 +170,7 @@ func TestSubmitOnceLeavesNoKeysOnFencedLocker(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer locker.Close(context.Background())
-		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: true}, slow(2*defaultTTL))
+		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Renew: true}, slow(2*defaultTTL))
 		for i := range 10 {
 			if got := record(h, request("POST", "/orders", fmt.Sprint(i))); got.status >= 300 {
 				t.Fatalf("got status %d: %s", got.status, got.body)
@@ -188,7 +189,7 @@ func TestWindowIgnoresNotice(t *testing.T) {
 			Notice: 5 * time.Second,
 			Trace:  &redlock.Trace{Lost: func(e redlock.LostEvent) { t.Error(e.Err) }},
 		})
-		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{Window: true, RequireLock: true}, slow(time.Second))); got != http.StatusOK {
+		if got := status(submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, slow(time.Second))); got != http.StatusOK {
 			t.Errorf("status %d", got)
 		}
 		time.Sleep(10 * time.Second)
@@ -211,10 +212,10 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 			t.Run(fmt.Sprintf("nodes=%d,TTL=%v", count, ttl), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					nodes := newMemoryNodes()[:count]
-					var decision Decision
+					var decision httpguard.Decision
 					var cause error
-					decided := func(_ *http.Request, d Decision, err error) { decision, cause = d, err }
-					h := submitOnceOn(t, Quorum(lockerOn(t, nodes, nil)), SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
+					decided := func(_ *http.Request, d httpguard.Decision, err error) { decision, cause = d, err }
+					h := submitOnceOn(t, httpguard.Quorum(lockerOn(t, nodes, nil)), httpguard.SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
 					time.Sleep(time.Second)
 					var resume []func()
 					for _, n := range nodes {
@@ -223,7 +224,7 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 					limit := outageThreshold + 2*minAttempt
 					for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 						got, took := postWithin(h, time.Second)
-						if got != http.StatusOK || took > limit || decision != Bypassed || !errors.Is(cause, redlock.ErrNoQuorum) {
+						if got != http.StatusOK || took > limit || decision != httpguard.Bypassed || !errors.Is(cause, redlock.ErrNoQuorum) {
 							t.Fatalf("status %d after %v, %v: %v; want 200 within %v, bypassed with ErrNoQuorum", got, took, decision, cause, limit)
 						}
 						limit = hungAttempt
@@ -232,7 +233,7 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 						goOn()
 					}
 					time.Sleep(200 * time.Millisecond)
-					if postWithin(h, time.Second); decision != Admitted {
+					if postWithin(h, time.Second); decision != httpguard.Admitted {
 						t.Errorf("after the hang: %v: %v", decision, cause)
 					}
 				})
@@ -244,7 +245,7 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 func TestLocalDuplicateIsRejectedDuringHang(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()[:1]
-		h := submitOnceOn(t, Quorum(lockerOn(t, nodes, nil)), SubmitConfig{Window: true}, slow(0))
+		h := submitOnceOn(t, httpguard.Quorum(lockerOn(t, nodes, nil)), httpguard.SubmitConfig{Window: true}, slow(0))
 		if got := status(h); got != http.StatusOK {
 			t.Fatalf("first: %d", got)
 		}
@@ -272,7 +273,7 @@ func TestQuorumWaitsForSlowNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer locker.Close(context.Background())
-			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))
+			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))
 			time.Sleep(time.Second)
 			resume := node.Stop()
 			if got, _ := postWithin(h, time.Minute); got != http.StatusServiceUnavailable {

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -39,7 +40,7 @@ func FuzzUploads(f *testing.F) {
 			w.Close()
 			r := httptest.NewRequest("POST", "/", nil)
 			r.Header.Set("Content-Type", w.FormDataContentType())
-			p, err := Fingerprint(new(fingerprint.Scheme), r, body.Bytes())
+			p, err := httpguard.Fingerprint(new(fingerprint.Scheme), r, body.Bytes())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,7 +65,7 @@ func TestOpaquePartIsNotComparable(t *testing.T) {
 		"file":         {"Content-Disposition: form-data; name=f; filename=a.pdf\r\nContent-Type: application/pdf\r\n\r\n%d", "mismatch"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			send := func(n int) answer {
 				body := "--x\r\n" + fmt.Sprintf(c.part, n) + "\r\n--x\r\n\r\nlast\r\n--x--"
 				r := encodedBody{"multipart/mixed; boundary=x", "", body}.request("/orders")

@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"io"
@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -19,7 +20,7 @@ import (
 // Without a key, it is streamed.
 func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		seen := make(chan struct{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(w)
@@ -46,7 +47,7 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 				<-seen
 			}
 			io.WriteString(w, " and done")
-			if RunOf(r.Context()) != nil {
+			if httpguard.RunOf(r.Context()) != nil {
 				w.WriteHeader(http.StatusInternalServerError) // ignored: the status is already set
 			}
 		}
@@ -94,7 +95,7 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 // The memory measurement covers the whole process, including the client.
 func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 	const size = 256 << 20
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", "/orders/o1")
 		w.WriteHeader(http.StatusCreated)
@@ -134,7 +135,7 @@ func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 // Trailers are sent with the first response but are not stored.
 func TestTrailersGoToTheFirstClient(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Trailer", "Sum")
 			io.WriteString(w, "body")
@@ -166,7 +167,7 @@ func TestTrailersGoToTheFirstClient(t *testing.T) {
 // Early Hints headers must not leak into a problem that replaces the handler's
 // response.
 func TestEarlyHintsDoNotLeakIntoProblem(t *testing.T) {
-	s := newService(t, IdempotentConfig{StrictPersist: true}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{StrictPersist: true}, idempotency.Config{})
 	s.store.set(dead, "complete")
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</style.css>; rel=preload")
@@ -195,7 +196,7 @@ func TestContentTypeSniffingIsPreserved(t *testing.T) {
 		"no body":    {func(w http.ResponseWriter, _ *http.Request) {}, ""},
 		"no content": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, ""},
 	} {
-		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		s.create = c.create
 		server := serve(t, s.handler, false)
 		for range 2 {

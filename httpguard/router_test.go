@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"net/http"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -42,7 +43,7 @@ func TestErrorWrittenAfterMiddlewareReachesClient(t *testing.T) {
 		"response, panic, on Echo": {echo, writeAndPanic, 500, 409, "panicked"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			var kept http.ResponseWriter
 			s.create = func(w http.ResponseWriter, r *http.Request) {
 				kept = w

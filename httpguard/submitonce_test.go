@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -23,7 +24,7 @@ func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		lock, o := newMemoryLock(), newOrder()
 		lock.released = make(chan string, 9)
-		s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, o), http2)
+		s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), http2)
 		first := make(chan answer, 1)
 		go func() { first <- send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
 		await(t, o.begun)
@@ -57,7 +58,7 @@ func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		var decided decisions
 		o := newOrder()
-		s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{TTL: time.Minute, Decided: decided.count}, o), http2)
+		s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute, Decided: decided.count}, o), http2)
 		statuses := make(chan int, 100)
 		var all sync.WaitGroup
 		for range 100 {
@@ -76,15 +77,15 @@ func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
 		if runs := o.runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
-		if decided[Admitted].Load() != 1 || decided[Refused].Load() != 99 {
-			t.Errorf("got %d admitted and %d refused, want 1 and 99", decided[Admitted].Load(), decided[Refused].Load())
+		if decided[httpguard.Admitted].Load() != 1 || decided[httpguard.Refused].Load() != 99 {
+			t.Errorf("got %d admitted and %d refused, want 1 and 99", decided[httpguard.Admitted].Load(), decided[httpguard.Refused].Load())
 		}
 	})
 }
 
 func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 	o := newOrder()
-	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{TTL: time.Minute}, o), false)
+	s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute}, o), false)
 	var inside sync.WaitGroup
 	defer inside.Wait()
 	defer close(o.end)
@@ -128,7 +129,7 @@ func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 }
 
 func TestIntentExcludesVolatileData(t *testing.T) {
-	cfg := SubmitConfig{TTL: time.Minute, Intent: func(r *http.Request, body []byte) []byte {
+	cfg := httpguard.SubmitConfig{TTL: time.Minute, Intent: func(r *http.Request, body []byte) []byte {
 		order, _, _ := bytes.Cut(body, []byte(" at "))
 		return order
 	}}
@@ -156,7 +157,7 @@ func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			lock := newMemoryLock()
 			lock.released = make(chan string, 1)
-			s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, handler), false)
+			s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, handler), false)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}")) // the goexit case never responds
@@ -170,7 +171,7 @@ func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
 
 func TestSubmitOncePropagatesPanic(t *testing.T) {
 	boom := errors.New("boom")
-	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(boom) }))
+	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(boom) }))
 	defer func() {
 		if got := recover(); got != boom {
 			t.Errorf("panicked with %v", got)
@@ -182,7 +183,7 @@ func TestSubmitOncePropagatesPanic(t *testing.T) {
 func TestResponseDoesNotWaitForRelease(t *testing.T) {
 	lock := newMemoryLock()
 	lock.hold, lock.released = make(chan struct{}), make(chan string, 1)
-	s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})), false)
+	s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})), false)
 	if a := send(t, s, "POST", "/orders", "{}"); a.status != http.StatusOK {
 		t.Errorf("%d", a.status)
 	}
@@ -196,7 +197,7 @@ func TestResponseDoesNotWaitForRelease(t *testing.T) {
 func TestLockIsReleasedAfterClientDisconnects(t *testing.T) {
 	lock, o := newMemoryLock(), newOrder()
 	lock.released = make(chan string, 1)
-	s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, o), false)
+	s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), false)
 	ctx, cancel := context.WithCancel(t.Context())
 	go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}"))
 	await(t, o.begun)
@@ -206,27 +207,27 @@ func TestLockIsReleasedAfterClientDisconnects(t *testing.T) {
 }
 
 func TestSubmitConfigIsChecked(t *testing.T) {
-	for want, cfg := range map[string]SubmitConfig{
+	for want, cfg := range map[string]httpguard.SubmitConfig{
 		"Principal": {},
-		"TTL":       {Principal: user, TTL: -1},
-		"TTL is 1h": {Principal: user, TTL: time.Hour},
-		"MaxBody":   {Principal: user, MaxBody: -1},
-		"Window":    {Principal: user, Window: true, Renew: true},
-		"DocsURL":   {Principal: user, DocsURL: "/docs#problems"},
+		"TTL":       {Principal: userHeader, TTL: -1},
+		"TTL is 1h": {Principal: userHeader, TTL: time.Hour},
+		"MaxBody":   {Principal: userHeader, MaxBody: -1},
+		"Window":    {Principal: userHeader, Window: true, Renew: true},
+		"DocsURL":   {Principal: userHeader, DocsURL: "/docs#problems"},
 	} {
-		if _, err := SubmitOnce(newMemoryLock(), cfg); err == nil || !strings.Contains(err.Error(), "SubmitConfig."+want) {
+		if _, err := httpguard.SubmitOnce(newMemoryLock(), cfg); err == nil || !strings.Contains(err.Error(), "SubmitConfig."+want) {
 			t.Errorf("want an error about %s, got %v", want, err)
 		}
 	}
-	if _, err := SubmitOnce(nil, SubmitConfig{Principal: user}); err == nil {
+	if _, err := httpguard.SubmitOnce(nil, httpguard.SubmitConfig{Principal: userHeader}); err == nil {
 		t.Error("without a locker: no error")
 	}
 }
 
 // decisions counts SubmitOnce decisions by kind.
-type decisions [Abandoned + 1]atomic.Int64
+type decisions [httpguard.Abandoned + 1]atomic.Int64
 
-func (d *decisions) count(_ *http.Request, decision Decision, _ error) { d[decision].Add(1) }
+func (d *decisions) count(_ *http.Request, decision httpguard.Decision, _ error) { d[decision].Add(1) }
 
 func TestOnlyErrHeldCauses429(t *testing.T) {
 	for _, err := range []error{
@@ -239,19 +240,19 @@ func TestOnlyErrHeldCauses429(t *testing.T) {
 			close(o.end)
 			var told []error
 			var decided decisions
-			cfg := SubmitConfig{Decided: func(r *http.Request, d Decision, err error) {
+			cfg := httpguard.SubmitConfig{Decided: func(r *http.Request, d httpguard.Decision, err error) {
 				decided.count(r, d, err)
 				told = append(told, err)
 			}}
 			got := record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
-			if got.status != http.StatusCreated || decided[Bypassed].Load() != 1 {
-				t.Errorf("%d, %d bypassed; want it handled and counted", got.status, decided[Bypassed].Load())
+			if got.status != http.StatusCreated || decided[httpguard.Bypassed].Load() != 1 {
+				t.Errorf("%d, %d bypassed; want it handled and counted", got.status, decided[httpguard.Bypassed].Load())
 			}
 			cfg.RequireLock = true
 			got = record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
 			wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
-			if got.header.Get("Retry-After") == "" || decided[Unavailable].Load() != 1 {
-				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[Unavailable].Load())
+			if got.header.Get("Retry-After") == "" || decided[httpguard.Unavailable].Load() != 1 {
+				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[httpguard.Unavailable].Load())
 			}
 			if len(told) != 2 || !errors.Is(told[0], err) || !errors.Is(told[1], err) {
 				t.Errorf("Decided received errors %v", told)
@@ -269,12 +270,12 @@ func TestCanceledRequestDoesNotBypassLock(t *testing.T) {
 	var decided decisions
 	o := newOrder()
 	close(o.end)
-	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Decided: decided.count}, o)
+	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Decided: decided.count}, o)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	record(h, request("POST", "/orders", "{}").WithContext(ctx))
-	if o.runs.Load() != 0 || decided[Abandoned].Load() != 1 {
-		t.Errorf("%d runs, %d abandoned", o.runs.Load(), decided[Abandoned].Load())
+	if o.runs.Load() != 0 || decided[httpguard.Abandoned].Load() != 1 {
+		t.Errorf("%d runs, %d abandoned", o.runs.Load(), decided[httpguard.Abandoned].Load())
 	}
 }
 
@@ -284,10 +285,10 @@ func TestRequestsWithAKeyAreLeftToIdempotent(t *testing.T) {
 	close(o.end)
 	keyed := request("POST", "/orders", "{}")
 	keyed.Header.Set("Idempotency-Key", "k1")
-	if got := record(submitOnceOn(t, lock, SubmitConfig{}, o), keyed); got.status != http.StatusCreated {
+	if got := record(submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), keyed); got.status != http.StatusCreated {
 		t.Errorf("%d, want it to pass", got.status)
 	}
-	if got := record(submitOnceOn(t, lock, SubmitConfig{Keyed: true}, o), keyed); got.status != http.StatusTooManyRequests {
+	if got := record(submitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true}, o), keyed); got.status != http.StatusTooManyRequests {
 		t.Errorf("with Keyed: %d", got.status)
 	}
 }
@@ -296,7 +297,7 @@ func TestSafeMethodsPassThrough(t *testing.T) {
 	lock, o := newMemoryLock(), newOrder()
 	lock.fails = redlock.ErrHeld
 	close(o.end)
-	h := submitOnceOn(t, lock, SubmitConfig{}, o)
+	h := submitOnceOn(t, lock, httpguard.SubmitConfig{}, o)
 	for _, method := range []string{"GET", "HEAD", "OPTIONS", "TRACE"} {
 		if got := record(h, request(method, "/orders", "")); got.status != http.StatusCreated {
 			t.Errorf("%s: %d", method, got.status)
@@ -312,7 +313,7 @@ func TestSafeMethodsPassThrough(t *testing.T) {
 func TestEmptyPrincipalIsRejected(t *testing.T) {
 	o := newOrder()
 	close(o.end)
-	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
+	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
 	wantProblem(t, record(h, request("POST", "/orders", "{}")), http.StatusForbidden, "principal-missing")
 	if o.runs.Load() != 0 {
 		t.Error("the handler ran")
@@ -322,7 +323,7 @@ func TestEmptyPrincipalIsRejected(t *testing.T) {
 func TestDecidedPanicReleasesLock(t *testing.T) {
 	lock := newMemoryLock()
 	lock.released = make(chan string, 1)
-	h := submitOnceOn(t, lock, SubmitConfig{Decided: func(*http.Request, Decision, error) { panic("hook") }}, newOrder())
+	h := submitOnceOn(t, lock, httpguard.SubmitConfig{Decided: func(*http.Request, httpguard.Decision, error) { panic("hook") }}, newOrder())
 	if _, panicked := recorded(h, request("POST", "/orders", "{}")); panicked != "hook" {
 		t.Fatalf("panicked with %v", panicked)
 	}
@@ -342,7 +343,7 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 		{true, 8100 * time.Millisecond, 200},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Renew: c.renew}, slow(8*time.Second))
+			h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Renew: c.renew}, slow(8*time.Second))
 			go status(h)
 			time.Sleep(c.at)
 			if got := status(h); got != c.want {
@@ -358,7 +359,7 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 func TestWindowOutlastsResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
-		h := submitOnceOn(t, lock, SubmitConfig{Window: true}, slow(100*time.Millisecond))
+		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Window: true}, slow(100*time.Millisecond))
 		begun := time.Now()
 		if got := status(h); got != 200 {
 			t.Fatalf("first: %d", got)
@@ -390,11 +391,11 @@ func TestWindowOutlastsResponse(t *testing.T) {
 // SubmitOnce stops concurrent duplicates but not a retry after a lost response.
 // An idempotency key stops both, and the retry receives the original response.
 func TestOnlyIdempotencyKeyStopsSequentialDuplicates(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	lock := newMemoryLock()
 	lock.released = make(chan string, 9)
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", submitOnceOn(t, lock, SubmitConfig{TTL: time.Minute}, s.handler))
+	mux.Handle("POST /orders", submitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute}, s.handler))
 	server := serve(t, mux, false)
 	loseAnswer := func(header ...string) {
 		send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // discard the response
@@ -433,11 +434,11 @@ func TestOnlyIdempotencyKeyStopsSequentialDuplicates(t *testing.T) {
 
 // Each click of a double click generates a different key.
 func TestKeyedRejectsDuplicateWithDifferentKey(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	o := newOrder()
 	lock := newMemoryLock()
 	lock.released = make(chan string, 9)
-	s.create = submitOnceOn(t, lock, SubmitConfig{TTL: time.Minute, Keyed: true}, o).ServeHTTP
+	s.create = submitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute, Keyed: true}, o).ServeHTTP
 	server := serve(t, s.handler, false)
 	first := make(chan answer, 1)
 	go func() { first <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") }()
@@ -455,9 +456,9 @@ func TestKeyedRejectsDuplicateWithDifferentKey(t *testing.T) {
 // If SubmitOnce rejects a request inside Idempotent, the idempotency key is
 // freed.
 func TestSubmitOnceRejectionFreesIdempotencyKey(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	lock := newMemoryLock()
-	inner := submitOnceOn(t, lock, SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(created))
+	inner := submitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(created))
 	s.create = inner.ServeHTTP
 	lock.fails = redlock.ErrNoQuorum
 	wantProblem(t, s.post(), http.StatusServiceUnavailable, "guard-unavailable")

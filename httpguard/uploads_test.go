@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"mime/multipart"
@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -34,9 +35,11 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 			t.Errorf("got %d temporary files (%v), want %d", len(files), err, want)
 		}
 	}
-	once := func(h http.Handler) http.Handler { return submitOnceOn(t, newMemoryLock(), SubmitConfig{}, h) }
+	once := func(h http.Handler) http.Handler {
+		return submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, h)
+	}
 	idempotent := func(h http.Handler) http.Handler {
-		return idempotentOn(t, newGuard(t, memstore.New(nil), idempotency.Config{}), IdempotentConfig{KeylessWindow: time.Hour}, h)
+		return idempotentOn(t, newGuard(t, memstore.New(nil), idempotency.Config{}), httpguard.IdempotentConfig{KeylessWindow: time.Hour}, h)
 	}
 	for name, c := range map[string]struct {
 		wrap   func(http.Handler) http.Handler

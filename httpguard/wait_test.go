@@ -1,4 +1,4 @@
-package httpguard
+package httpguard_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
@@ -74,7 +75,7 @@ func TestWaitingDuplicatesRunOnlyAfterNoEffect(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				cfg, of := IdempotentConfig{Wait: 10 * time.Second}, idempotency.Config{Reconciler: c.reconciler}
+				cfg, of := httpguard.IdempotentConfig{Wait: 10 * time.Second}, idempotency.Config{Reconciler: c.reconciler}
 				s := newService(t, cfg, of)
 				_, other := s.instance(cfg, of, clock.NewSkewed(1))
 				s.firstRunEnds(time.Second, c.first)
@@ -101,7 +102,7 @@ func TestWaitingDuplicatesRunOnlyAfterNoEffect(t *testing.T) {
 
 func TestWaitEndsAtLimitOrDisconnect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, IdempotentConfig{Wait: 3 * time.Second}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{Wait: 3 * time.Second}, idempotency.Config{})
 		s.firstRunEnds(4*time.Second, created)
 		begun := time.Now()
 		s.startPost()
@@ -133,7 +134,7 @@ func TestThousandDuplicatesShareOnePoll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var traced atomic.Int64
-				s := newService(t, IdempotentConfig{Wait: time.Minute, RunDegraded: true}, idempotency.Config{
+				s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute, RunDegraded: true}, idempotency.Config{
 					StoreTimeout: 100 * time.Millisecond,
 					Trace:        &idempotency.Trace{Claimed: func(idempotency.ClaimEvent) { traced.Add(1) }},
 				})
@@ -164,7 +165,7 @@ func TestThousandDuplicatesShareOnePoll(t *testing.T) {
 
 func TestWaitingDuplicateReconcilesAfterCrash(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, IdempotentConfig{Wait: time.Minute}, idempotency.Config{Reconciler: happened})
+		s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{Reconciler: happened})
 		s.claimAsCrashedOwner(15 * time.Second)
 		isOrder(t, s.post(), true)
 		s.wantRuns(0)
@@ -173,11 +174,11 @@ func TestWaitingDuplicateReconcilesAfterCrash(t *testing.T) {
 
 func TestWaitingDuplicateDistrustsRecordMissingAfterOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, IdempotentConfig{Wait: time.Minute}, idempotency.Config{})
+		s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{})
 		s.firstRunEnds(time.Second, func(w http.ResponseWriter, r *http.Request) {
 			s.store.set(dead, "claim")
 			time.Sleep(time.Second)
-			own := RunOf(r.Context()).Completion(idempotency.Result{})
+			own := httpguard.RunOf(r.Context()).Completion(idempotency.Result{})
 			// The store restarts without its records.
 			if err := s.store.Abandon(r.Context(), idempotency.AbandonRequest{Key: own.Key, Owner: own.Owner}); err != nil {
 				t.Error(err)
