@@ -44,10 +44,6 @@ var corrections = map[string][]correction{
 	}),
 	"0b65cc1": telemetryCorrections,
 	"e148068": slices.Concat(telemetryCorrections, []correction{
-		{"redlock/internal/redisnode/hostname_test.go", "if e.Up {", "if e.Up && e.Err == nil {", "a move that cannot be completed is reported with Up and Err"},
-		{"redlock/internal/redisnode/hostname_test.go", "} else if p.ups > 0 {", "} else if !e.Up && p.ups > 0 {", "a move that cannot be completed is reported with Up and Err"},
-		{"redlock/internal/redisnode/hostname_test.go", "Binding{Strict: true}", "Binding{Mode: lockmode.Strict}", "the internal type Binding has a Mode"},
-		{"redlock/internal/redisnode/hostname_test.go", "import (", `import ("` + library + `/internal/lockmode"`, "the internal type Binding has a Mode"},
 		{"redlock/reconnect_server_test.go", "flighttest.Eventually(", "poll.Equal(", "the helper is in package poll"},
 		{"redlock/reconnect_server_test.go", "import (", `import ("` + library + `/internal/harness/poll"`, "the helper is in package poll"},
 	}),

@@ -9,7 +9,8 @@
 //   - apidiff finds no incompatible change in the root, telemetry and bench
 //     modules since the latest release.
 //   - Each release's black-box tests and examples pass against the working
-//     tree. This covers behavior and the library's metrics.
+//     tree, except those of internal packages. This covers behavior and the
+//     library's metrics.
 //   - Released and current processes that compete for a lock exclude each other,
 //     also if those that support Config.Strict set it. Since format 3, that
 //     includes Config.Fair, readers and semaphores, and since format 4, shards.

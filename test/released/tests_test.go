@@ -74,10 +74,7 @@ var frozenPackages = []string{"internal/redisproc", "internal/proc"}
 // the working tree. Fakes such as nodetest and respfake must match the library's
 // current scripts, so released tests use their current versions.
 var movedPackages = map[string]string{
-	"internal/history":  "internal/harness/history",
-	"internal/nodes":    "internal/harness/nodes",
 	"internal/nodetest": "internal/harness/nodetest",
-	"internal/pgproc":   "internal/harness/pgproc",
 	"internal/respfake": "internal/harness/respfake",
 }
 
@@ -120,6 +117,29 @@ func TestRedirectImportsKeepsPackageNames(t *testing.T) {
 
 var externalTestPackage = regexp.MustCompile(`(?m)^package \w+_test$`)
 
+// isReplayed reports whether file, which contains source, is a black-box test of a
+// public package. Internal packages promise nothing.
+func isReplayed(file, source string) bool {
+	internal := slices.Contains(strings.Split(file, "/"), "internal")
+	return !internal && strings.HasSuffix(file, "_test.go") && externalTestPackage.MatchString(source)
+}
+
+func TestOnlyPublicBlackBoxTestsAreReplayed(t *testing.T) {
+	for _, tt := range []struct {
+		file, source string
+		want         bool
+	}{
+		{"a/a_test.go", "package a_test", true},
+		{"a/a_test.go", "package a", false},
+		{"internal/a/a_test.go", "package a_test", false},
+		{"b/internal/a/a_test.go", "package a_test", false},
+	} {
+		if got := isReplayed(tt.file, tt.source); got != tt.want {
+			t.Errorf("isReplayed(%q, %q) = %t, want %t", tt.file, tt.source, got, tt.want)
+		}
+	}
+}
+
 // copyReleasedTests copies black-box tests and their support files from src to
 // dst. It returns the import paths of the tested packages, by module.
 func copyReleasedTests(t *testing.T, src, dst string) map[string][]string {
@@ -131,7 +151,7 @@ func copyReleasedTests(t *testing.T, src, dst string) map[string][]string {
 			return err
 		}
 		text := readFile(t, filepath.Join(src, file))
-		isTest := strings.HasSuffix(file, "_test.go") && externalTestPackage.MatchString(text)
+		isTest := isReplayed(file, text)
 		if isTest || isTestSupport(file) {
 			if path.Ext(file) == ".go" {
 				text = redirectImports(text, movedPackages)
