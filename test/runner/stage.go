@@ -36,6 +36,9 @@ var (
 		"./internal/harness/nodes", "./internal/harness/redisproc", "./internal/harness/respfake", "./test/strict", "./test/failover",
 	}
 
+	// The quick tests of matrixCommands also run on each of matrixServers.
+	matrixCommands = []string{"./cmd/redlock", "./internal/admin"}
+
 	// Most packages spend their time waiting for servers, so test several in
 	// parallel even on a small machine.
 	parallel = fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
@@ -108,7 +111,8 @@ func (r *runner) runFaults(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if packages = without(packages, releasedPackage); len(packages) == 0 {
+	packages = without(packages, releasedPackage)
+	if len(packages) == 0 {
 		r.excuse("the change affects no package of this stage")
 		return nil
 	}
@@ -148,6 +152,7 @@ func (r *runner) runMatrix(ctx context.Context) error {
 		onServer := suiteOf(s.name, tests, parallel)
 		onServer.env = []string{"REDIS_SERVER=" + program}
 		r.test(ctx, onServer)
+		r.test(ctx, suite{name: s.name, packages: matrixCommands, flags: quickFlags, env: onServer.env})
 	}
 	return nil
 }

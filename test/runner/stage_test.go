@@ -75,7 +75,7 @@ func TestChangeToStagesAffectsEveryPackage(t *testing.T) {
 // A renamed package would silently lose its place, or its exclusion.
 func TestListedPackagesExist(t *testing.T) {
 	t.Chdir("../..")
-	for _, dir := range slices.Concat(firstPackages, slowPackages, stagePaths, []string{releasedPackage, failoverPackage, modelPackage, checkersPackage}) {
+	for _, dir := range slices.Concat(firstPackages, slowPackages, matrixCommands, stagePaths, []string{releasedPackage, failoverPackage, modelPackage, checkersPackage}) {
 		if _, err := os.Stat(dir); err != nil {
 			t.Error(err)
 		}
