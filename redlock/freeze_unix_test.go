@@ -71,7 +71,7 @@ func TestProcessFrozenWhileConnecting(t *testing.T) {
 		t.Skip("slow")
 	}
 	if serverVersion(t) < 7 {
-		t.Skip("server may be too old for Strict")
+		t.Skip("needs Redis 7") // an older server may not support Strict
 	}
 	server := startServer(t, redisproc.Options{})
 	if err := InitUnused(t.Context(), []Node{server.node()}, Config{Strict: true}); err != nil {

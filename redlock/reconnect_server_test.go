@@ -126,7 +126,7 @@ func TestCallsSurviveDeadConnectionThatCannotBeKilled(t *testing.T) {
 				cfg.TTL, cfg.NodeTimeout = 20*time.Second, 5*time.Second
 				if fault == "dropped" {
 					if testing.Short() {
-						t.Skip("waits for half of NodeTimeout")
+						t.Skip("slow: waits for half of NodeTimeout")
 					}
 					cfg.NodeTimeout = 3 * time.Second
 				}

@@ -137,7 +137,7 @@ func TestOnlyServerMayBeSlow(t *testing.T) {
 		},
 		"new Locker with Strict, from a client": func(t *testing.T, p *redisproc.Proxy) *Locker {
 			if serverVersion(t) < 7 {
-				t.Skip("server may be too old for Strict")
+				t.Skip("needs Redis 7") // an older server may not support Strict
 			}
 			client := redis.NewClient(&redis.Options{Addr: p.Addr(), DialTimeout: 2 * slowReply})
 			t.Cleanup(func() { client.Close() })

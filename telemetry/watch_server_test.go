@@ -98,7 +98,7 @@ func TestWatchReportsStrictExclusions(t *testing.T) {
 			admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 			defer admin.Close()
 			if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.0.") {
-				t.Skip("Config.Strict needs Redis 6.2.7")
+				t.Skip("Config.Strict needs Redis 6.2.7 or later")
 			}
 			if err := admin.Do(t.Context(), test.setup...).Err(); err != nil {
 				t.Fatal(err)

@@ -90,7 +90,7 @@ func postWithRetryablehttp(_ *testing.T, server *httptest.Server, timeout time.D
 func postWithCurl(flags ...string) client {
 	return func(t *testing.T, server *httptest.Server, timeout time.Duration) int {
 		if testing.Short() {
-			t.Skip("curl waits for a second before each retry")
+			t.Skip("slow: curl waits for a second before each retry")
 		}
 		if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") != "true" {
 			t.Skip(err)
@@ -150,7 +150,7 @@ func TestClientsRetryOnlySomeFailures(t *testing.T) {
 				timeout := never
 				if fault.name == "timeout" {
 					if testing.Short() {
-						t.Skip("waits for a timeout")
+						t.Skip("slow: waits for a timeout")
 					}
 					timeout = time.Second
 				}

@@ -100,7 +100,7 @@ func TestProcessServesDuringQuarantine(t *testing.T) {
 func startRedis(t *testing.T) *redisproc.TestServer {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts processes and waits for their time limits")
+		t.Skip("slow: starts processes and waits for their time limits")
 	}
 	t.Parallel()
 	server := redisproc.StartForTest(t, redisproc.Options{})

@@ -28,7 +28,7 @@ func engine(t *testing.T) *nodes.Engine {
 	defer cancel()
 	e, err := nodes.NewEngine(ctx)
 	if err != nil {
-		skipOrFail(t, "no Docker engine: %v", err)
+		skipOrFail(t, "no Docker: %v", err)
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -47,7 +47,7 @@ func images(t *testing.T, e *nodes.Engine) []string {
 	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), defaultImages))
 	for _, name := range names {
 		if err := e.Has(t.Context(), name); err != nil {
-			skipOrFail(t, "image %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
+			skipOrFail(t, "no image: %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
 		}
 	}
 	return names

@@ -36,7 +36,7 @@ func (s *shop) holdAndSell(t *testing.T, locker *redlock.Locker) http.Handler {
 
 func TestHoldOutlastsSlowCommit(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs the commit to end within five seconds")
+		t.Skip("depends on timing: needs the commit to end within five seconds")
 	}
 	for name, cut := range map[string]bool{"closed": false, "cut": true} {
 		t.Run(name, func(t *testing.T) {

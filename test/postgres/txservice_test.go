@@ -32,7 +32,7 @@ func startMasters(t *testing.T, ttl time.Duration) *masters {
 		m.Addrs = append(m.Addrs, server.Addr())
 	}
 	if redisproc.MajorVersion(t) < 7 {
-		t.Skip("the server may be too old for Strict")
+		t.Skip("needs Redis 7") // an older server may not support Strict
 	}
 	nodes, err := redlock.ParseNodes(m.Addrs...)
 	must(t, err)

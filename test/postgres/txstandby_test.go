@@ -203,7 +203,7 @@ func TestReplayedOrderSurvivesFailover(t *testing.T) {
 
 func TestWaitForStandbyEndsAtStoreTimeout(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs each claim to end within two seconds")
+		t.Skip("depends on timing: needs each claim to end within two seconds")
 	}
 	startPrimary(t).forEachShop(t, func(t *testing.T, s *shop) {
 		g, locker := s.guard(t, 1, pgstore.TxConfig{StoreTimeout: 2 * time.Second}), patientLocker(t)
@@ -227,7 +227,7 @@ func TestWaitForStandbyEndsAtStoreTimeout(t *testing.T) {
 // The guard allows a late reply only 50 ms, so a busy machine may need several tries.
 func TestLibPQConfirmsLateCommitUnlessMarked(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs a narrow time window")
+		t.Skip("depends on timing")
 	}
 	config := pgstore.TxConfig{StoreTimeout: time.Second}
 	wantSuccess := func(t *testing.T, try func() *httptest.ResponseRecorder) {

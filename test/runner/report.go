@@ -60,19 +60,21 @@ func (r *report) excuse(why string) {
 	r.omitted, r.excused = append(r.omitted, why), true
 }
 
-// lack records that tests cannot run because obtaining a prerequisite failed.
+// lack records that tests cannot run because obtaining a prerequisite failed. what is
+// the cause, as those tests give it, then a colon and advice.
 func (r *report) lack(what string, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
-	r.logf("skipping %s (%v)", what, err)
+	r.logf("skipping tests: %s (%v)", what, err)
 	r.appendTo(&r.lacking, what)
 }
 
 func (r *report) setRunning(p *packageResult, running bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.running = slices.DeleteFunc(r.running, func(q *packageResult) bool { return q == p }); running {
+	r.running = slices.DeleteFunc(r.running, func(q *packageResult) bool { return q == p })
+	if running {
 		r.running = append(r.running, p)
 	}
 }
@@ -142,7 +144,7 @@ func (r *report) summarize(strict bool) bool {
 		r.fail("prerequisites are missing, and CI is true")
 	}
 	r.printSection("Ran", slices.Concat(ran, r.failoverLines(), r.used))
-	r.printSection("Skipped", slices.Concat(r.lacking, r.omitted, r.skipLines()))
+	r.printSection("Skipped", r.skipLines())
 	r.printSection("Failed", r.failures)
 	status := "PASS"
 	if len(r.failures) > 0 {
@@ -178,32 +180,6 @@ func (r *report) failoverLines() []string {
 			n["TestProcesses"], n["TestContainers"], n["TestCompose"])}
 	}
 	return nil
-}
-
-// skipLines returns one summary line per skip reason. It omits skipped tests
-// that passed in another suite.
-func (r *report) skipLines() (lines []string) {
-	type testID struct{ dir, name string }
-	reasons := map[testID]string{}
-	for _, p := range r.allResults() {
-		for test, reason := range p.skipped {
-			reasons[testID{p.dir, test}] = reason
-		}
-	}
-	for _, p := range r.allResults() {
-		for _, test := range p.passed {
-			delete(reasons, testID{p.dir, test})
-		}
-	}
-	dirs := map[string][]string{}
-	for id, reason := range reasons {
-		dirs[reason] = append(dirs[reason], id.dir)
-	}
-	for _, reason := range slices.Sorted(maps.Keys(dirs)) {
-		distinct := slices.Compact(slices.Sorted(slices.Values(dirs[reason])))
-		lines = append(lines, fmt.Sprintf("%d in %s: %s", len(dirs[reason]), abbreviate(distinct), reason))
-	}
-	return lines
 }
 
 // abbreviate joins the first few names.

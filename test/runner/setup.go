@@ -47,7 +47,7 @@ func (r *runner) setUpServer(ctx context.Context) error {
 	}
 	if err != nil {
 		if program, err = r.unpack(ctx, hostServer, dockerServer); err != nil {
-			r.lack("the tests on server processes: install redis-server or valkey-server", err)
+			r.lack("no real server: install redis-server or valkey-server", err)
 			return nil
 		}
 		os.Setenv("PATH", os.Getenv("PATH")+string(os.PathListSeparator)+filepath.Dir(program))
@@ -109,14 +109,14 @@ func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 	probe, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if _, err := output(probe, "docker", "info"); err != nil {
-		r.lack("the tests on containers: install or start Docker", err)
+		r.lack("no Docker: install or start it", err)
 		return false
 	}
 	images := strings.Fields(os.Getenv("QUORUMLOCK_IMAGES"))
 	if len(images) == 0 && all {
 		for _, s := range matrixImages {
 			if err := r.buildImage(ctx, s); err != nil {
-				r.lack("the tests on "+s.image+", which comes from a Debian mirror", err)
+				r.lack("no "+s.image+": it comes from a Debian mirror", err)
 				continue
 			}
 			images = append(images, s.image)
@@ -125,7 +125,7 @@ func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 	if len(images) == 0 {
 		image, err := r.anyImage(ctx)
 		if err != nil {
-			r.lack("the tests on containers: name a Redis image in QUORUMLOCK_IMAGES", err)
+			r.lack("no image: name a Redis image in QUORUMLOCK_IMAGES", err)
 			return true
 		}
 		images = []string{image}

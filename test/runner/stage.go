@@ -94,7 +94,7 @@ func (r *runner) runQuick(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + abbreviate(slowPackages))
+	r.omit(fmt.Sprintf("%d slow packages, the race detector and the server matrix (see make test-all)", len(slowPackages)))
 	r.test(ctx, suite{name: "quick", packages: without(packages, slowPackages...), flags: quickFlags})
 	return nil
 }
@@ -146,7 +146,7 @@ func (r *runner) runMatrix(ctx context.Context) error {
 	for _, s := range matrixServers {
 		program, err := r.unpack(ctx, s)
 		if err != nil {
-			r.lack("the tests on "+s.name+", which comes from a Debian mirror", err)
+			r.lack("no "+s.name+": it comes from a Debian mirror", err)
 			continue
 		}
 		onServer := suiteOf(s.name, tests, parallel)
@@ -175,7 +175,7 @@ func (r *runner) runRelease(ctx context.Context) error {
 func (r *runner) hasRaceDetector(ctx context.Context) bool {
 	_, err := output(ctx, "go", "build", "-race", "runtime/cgo")
 	if err != nil {
-		r.lack("the race detector: install a C compiler", err)
+		r.lack("no race detector: install a C compiler", err)
 	}
 	return err == nil
 }

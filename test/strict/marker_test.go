@@ -189,7 +189,7 @@ func TestAuditWritesNothing(t *testing.T) {
 
 func TestOldServerIsRefused(t *testing.T) {
 	if !serverBefore(t, 6, 2, 7) {
-		t.Skip("needs REDIS_SERVER to name a version before Redis 6.2.7")
+		t.Skip("needs a server older than Redis 6.2.7")
 	}
 	const message = "Config.Strict needs 6.2.7 or later: upgrade the server"
 	s := startServer(t, redisproc.Options{})

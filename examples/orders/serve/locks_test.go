@@ -84,7 +84,7 @@ func requireStrictServer(t *testing.T) {
 	admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 	defer admin.Close()
 	if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.0.") {
-		t.Skip("Config.Strict needs Redis 6.2.7")
+		t.Skip("Config.Strict needs Redis 6.2.7 or later")
 	}
 }
 

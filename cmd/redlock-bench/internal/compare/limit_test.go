@@ -36,7 +36,7 @@ func TestCommandRateTimesOutOnHungServer(t *testing.T) {
 		if os.Getenv("CI") == "true" && !testing.Short() { // the quick tests obtain only a server
 			t.Fatal(err)
 		}
-		t.Skip(err)
+		t.Skipf("no %s: %v", benchmark, err)
 	}
 	s := redisproc.StartForTest(t, redisproc.Options{})
 	if err := s.Stop(); err != nil {

@@ -40,7 +40,7 @@ type outageClient struct {
 // only server is down, hangs, or restarts without its data. Run it with -v to see the errors.
 func TestOneServerOutage(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for locks to expire")
+		t.Skip("slow: waits for locks to expire")
 	}
 	redisproc.Require(t)
 	const strict = "quorumlock Strict"
