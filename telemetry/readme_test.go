@@ -143,7 +143,7 @@ func TestAlerts(t *testing.T) {
 		if os.Getenv("CI") == "true" {
 			t.Fatalf("promtool is required here: %v", err)
 		}
-		t.Skipf("promtool not found; install Prometheus: %v", err)
+		t.Skip("no Prometheus: install it, with promtool")
 	}
 	run := func(args ...string) {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {

@@ -157,7 +157,7 @@ func TestCompareListsGrantsOfAllLibraries(t *testing.T) {
 	t.Parallel()
 	clients, urls := startWithDocumentedACL(t)
 	if redisproc.MajorVersion(t) < 7 {
-		t.Skip("rueidislock needs SET PXAT, which Redis 6.0 lacks")
+		t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 	}
 	sendAll(t, "ACL SETUSER locker -exists -time", clients...)
 	args := onNodes(shortCompare+" -durable -with quorumlock-fenced,quorumlock-fair,redsync,redislock,rueidislock", urls...)

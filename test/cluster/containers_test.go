@@ -47,7 +47,7 @@ func images(t *testing.T, e *nodes.Engine) []string {
 	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), defaultImages))
 	for _, name := range names {
 		if err := e.Has(t.Context(), name); err != nil {
-			skipOrFail(t, "no image: %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
+			skipOrFail(t, "no Redis image: %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
 		}
 	}
 	return names

@@ -102,7 +102,7 @@ func run(t *testing.T, several []backend) {
 				t.Skip("slow")
 			}
 			if why := r.skip[b.name]; why != "" {
-				t.Skip(why)
+				t.Skip("not on this backend: " + why)
 			}
 			if r.clocks {
 				redisproc.RequireClock(t)

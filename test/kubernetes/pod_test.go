@@ -49,7 +49,7 @@ func newPod(t *testing.T) *pod {
 		t.Fatal(err)
 	}
 	if version, _ := exec.Command(server, "--version").Output(); strings.Contains(string(version), " v=6.") {
-		t.Skip("the manifest's configuration needs Redis 7 or later")
+		t.Skip("needs Redis 7") // for the manifest's configuration
 	}
 	cli := strings.TrimSuffix(server, "server") + "cli"
 	for _, program := range []string{"sh", cli} {

@@ -60,14 +60,14 @@ func (r *report) excuse(why string) {
 	r.omitted, r.excused = append(r.omitted, why), true
 }
 
-// lack records that tests cannot run because obtaining a prerequisite failed. what is
-// the cause, as those tests give it, then a colon and advice.
-func (r *report) lack(what string, err error) {
+// lack records that tests cannot run because obtaining a prerequisite failed. The reason
+// has the form "cause: advice", with the cause that those tests give when they skip.
+func (r *report) lack(reason string, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
-	r.logf("skipping tests: %s (%v)", what, err)
-	r.appendTo(&r.lacking, what)
+	r.logf("skipping tests: %s (%v)", reason, err)
+	r.appendTo(&r.lacking, reason)
 }
 
 func (r *report) setRunning(p *packageResult, running bool) {

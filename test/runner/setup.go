@@ -47,7 +47,7 @@ func (r *runner) setUpServer(ctx context.Context) error {
 	}
 	if err != nil {
 		if program, err = r.unpack(ctx, hostServer, dockerServer); err != nil {
-			r.lack("no real server: install redis-server or valkey-server", err)
+			r.lack("no Redis server: install redis-server or valkey-server", err)
 			return nil
 		}
 		os.Setenv("PATH", os.Getenv("PATH")+string(os.PathListSeparator)+filepath.Dir(program))
@@ -116,7 +116,7 @@ func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 	if len(images) == 0 && all {
 		for _, s := range matrixImages {
 			if err := r.buildImage(ctx, s); err != nil {
-				r.lack("no "+s.image+": it comes from a Debian mirror", err)
+				r.lack("no "+s.image+": needs Debian and its mirror", err)
 				continue
 			}
 			images = append(images, s.image)
@@ -125,7 +125,7 @@ func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 	if len(images) == 0 {
 		image, err := r.anyImage(ctx)
 		if err != nil {
-			r.lack("no image: name a Redis image in QUORUMLOCK_IMAGES", err)
+			r.lack("no Redis image: name one in QUORUMLOCK_IMAGES", err)
 			return true
 		}
 		images = []string{image}

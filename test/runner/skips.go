@@ -15,6 +15,8 @@ var deliberateCauses = []string{
 	"depends on races in other programs",
 	"uses a terminal",
 	"only with -model.deep",
+	"not on this backend",
+	"set PAGE_PICTURES to a directory to save screenshots",
 	"runs as a child process",
 	"needs a server older than Redis 6.2.7",
 }

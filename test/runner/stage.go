@@ -146,7 +146,7 @@ func (r *runner) runMatrix(ctx context.Context) error {
 	for _, s := range matrixServers {
 		program, err := r.unpack(ctx, s)
 		if err != nil {
-			r.lack("no "+s.name+": it comes from a Debian mirror", err)
+			r.lack("no "+s.name+": needs Debian and its mirror", err)
 			continue
 		}
 		onServer := suiteOf(s.name, tests, parallel)

@@ -160,7 +160,7 @@ var strictLine = regexp.MustCompile(`(?m)^\+(.*\n)`)
 func TestCommandsSent(t *testing.T) {
 	parallel(t)
 	if serverBefore(t, 7, 0, 0) {
-		t.Skip("an acquire takes two commands before Redis 7")
+		t.Skip("needs Redis 7") // on older servers, an acquire takes two commands
 	}
 	for name, tc := range map[string]struct{ strict, idle bool }{
 		"default": {}, "default, idle": {idle: true}, "strict": {strict: true}, "strict, idle": {true, true},

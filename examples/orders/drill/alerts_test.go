@@ -27,7 +27,7 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		if os.Getenv("CI") == "true" {
 			t.Fatalf("Prometheus is required here: %v", err)
 		}
-		t.Skipf("no Prometheus: %v", err)
+		t.Skip("no Prometheus: install it, with promtool")
 	}
 	said, err := perform(t.Context(), dsn, func(s *stage) {
 		s.stock(42, 100_000)

@@ -20,6 +20,6 @@ func Require(tb TB) {
 	case os.Getenv("CI") == "true" || os.Getenv("REDIS_SERVER") != "":
 		tb.Fatalf("a real server is required when CI=true or REDIS_SERVER is set: %v", err)
 	default:
-		tb.Skipf("no real server: %v", err)
+		tb.Skipf("no Redis server: %v", err)
 	}
 }

@@ -26,7 +26,7 @@ func TestCommandsSufficeForHandover(t *testing.T) {
 		t.Run(l.Name, func(t *testing.T) {
 			s, site := restrictedSite(t, l)
 			if l.Name == rueidisLock.Name && redisproc.MajorVersion(t) < 7 {
-				t.Skip("rueidislock needs SET PXAT, which Redis 6.0 lacks")
+				t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 			}
 			holder, waiter := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
