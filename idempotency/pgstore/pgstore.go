@@ -16,8 +16,13 @@
 //	func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeWorker func(context.Context)) http.HandlerFunc {
 //		return func(w http.ResponseWriter, r *http.Request) {
 //			ctx := r.Context()
-//			if _, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42"); err != nil {
-//				http.Error(w, "try again", http.StatusServiceUnavailable) // a 409 would be replayed to retries
+//			_, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42")
+//			if errors.Is(err, redlock.ErrHeld) {
+//				http.Error(w, "try again", http.StatusTooManyRequests) // a 409 would be replayed to retries
+//				return
+//			}
+//			if err != nil {
+//				http.Error(w, "try again", http.StatusServiceUnavailable)
 //				return
 //			}
 //			if err := sell(ctx); err != nil { // reads and writes through pgstore.Tx(ctx)

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 // mount, sellHandler, chargeKey and enqueueReceipt are the recipes in docs/http.md.
@@ -23,8 +26,13 @@ func mount(mux *http.ServeMux, prefix string, protect func(http.Handler) http.Ha
 func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeWorker func(context.Context)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()
-		if _, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42"); err != nil {
-			http.Error(w, "try again", http.StatusServiceUnavailable) // a 409 would be replayed to retries
+		_, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42")
+		if errors.Is(err, redlock.ErrHeld) {
+			http.Error(w, "try again", http.StatusTooManyRequests) // a 409 would be replayed to retries
+			return
+		}
+		if err != nil {
+			http.Error(w, "try again", http.StatusServiceUnavailable)
 			return
 		}
 		if err := sell(ctx); err != nil { // reads and writes through pgstore.Tx(ctx)
@@ -97,5 +105,35 @@ func TestMountRecipeSeparatesRouters(t *testing.T) {
 				t.Errorf("%s: the handler under %s ran %d times, want 1", name, prefix, runs)
 			}
 		}
+	}
+}
+
+func TestSellRecipeSeparatesHeldLockFromOutage(t *testing.T) {
+	nodes := redlocktest.NewNodes(1)
+	sales := 0
+	sell := func(context.Context) error {
+		sales++
+		return nil
+	}
+	g := newShop(t, directDrivers[0]).guard(t, 1, pgstore.TxConfig{})
+	h := protect(t, g, httpguard.IdempotentConfig{}, sellHandler(nodes.Locker(t, fencedWriteConfig), sell, func(context.Context) {}))
+	// On a busy machine, the recipe's wait can end before the node replies.
+	retryUntil := func(status int) {
+		t.Helper()
+		if !poll.BecomesTrue(func() bool { return post(h, "a").Code == status }) {
+			t.Fatalf("no retry got status %d", status)
+		}
+	}
+
+	lease, err := nodes.Locker(t, fencedWriteConfig).Acquire(t.Context(), "stock:42")
+	must(t, err)
+	retryUntil(http.StatusTooManyRequests)
+	must(t, lease.Release(t.Context()))
+	nodes[0].Down()
+	retryUntil(http.StatusServiceUnavailable)
+	nodes[0].Up()
+	retryUntil(http.StatusCreated)
+	if sales != 1 {
+		t.Errorf("got %d sales, want 1", sales)
 	}
 }

@@ -112,8 +112,8 @@ func (c instanceConfig) serviceHandler(s *shop) (http.Handler, error) {
 	})
 }
 
-// sellOnTwoInstances places orders from eight clients, which retry after a 503. It calls observe
-// after each response.
+// sellOnTwoInstances places orders from eight clients, which retry after a 429 or 503. It calls
+// observe after each response.
 func (s *shop) sellOnTwoInstances(t *testing.T, m *masters, orders int64, observe func(status int)) {
 	s.addStock(t)
 	config := instanceConfig{Protection: transactional, Driver: s.driver.name, DSN: s.dsn, Schema: s.schema, Masters: m}
@@ -127,7 +127,7 @@ func (s *shop) sellOnTwoInstances(t *testing.T, m *masters, orders int64, observ
 			poll.BecomesTrue(func() bool {
 				status, body = in.post(strconv.FormatInt(order, 10), noFault)
 				observe(status)
-				return status != http.StatusServiceUnavailable
+				return status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable
 			})
 			if status != http.StatusCreated {
 				t.Errorf("order %d: got %d %s", order, status, body)
