@@ -11,7 +11,19 @@ import (
 )
 
 // BenchmarkProgress runs the scenarios of TestProgress on five real servers. Each takes
-// 1 to 20 seconds, so use -benchtime 1x.
+// 1 to 20 seconds, so use -benchtime 1x:
+//
+//	go test ./redlock -run '^$' -bench Progress -benchtime 1x -count 3
+//
+// These are medians on the machine of docs/performance.md. The first two scenarios have a
+// 2 ms round trip.
+//
+//   - With Fair, an overloaded Locker gets 0.96 times as many turns as each of four others.
+//     It receives 20 calls a second with 1 s deadlines, and each turn takes 50 ms.
+//   - A semaphore with 32 slots is used 1.04 times as much as 32 plain locks. It has 64
+//     workers in 4 Lockers, and 100 ms of work.
+//   - Six Lockers keep 0.81 of their rate in the 5 s after two servers are cut off. The work
+//     and the round trip each take 20 ms.
 func BenchmarkProgress(b *testing.B) {
 	for _, s := range scenarios {
 		b.Run(s.name, func(b *testing.B) {

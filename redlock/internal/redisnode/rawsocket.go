@@ -17,7 +17,13 @@ import (
 // After a write, Conn.Read makes a system call that fails because the reply has not
 // arrived yet. Conn also tells the scheduler that each call may block, so the runtime
 // often moves the processor to another thread, although these calls never wait.
-// docs/performance.md has the measured gain.
+//
+// It serves connections without TLS or hooks, and is the library's only use of unsafe.
+// On the machine of docs/performance.md, it gives 1.04 to 1.10 times the rate of net.Conn,
+// with 0.84 to 0.96 times the client's CPU. These are median ratios of nine pairs of runs
+// of this command, built with and without the call of useRawSocket:
+//
+//	redlock-bench compare -with quorumlock,quorumlock-single -modes uncontended -c 1,64 -d 1s -reps 1
 type rawSocket struct {
 	conn net.Conn
 	raw  syscall.RawConn
