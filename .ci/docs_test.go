@@ -54,12 +54,12 @@ func findFunc(text, name string) string {
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
-	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/servers.md", "docs/stores.md", "examples/routers/README.md"} {
+	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/stores.md", "examples/routers/README.md", "docs/recipes.md"} {
 		page += read(t, name)
 	}
 	for name, file := range map[string]string{
 		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
-		"sellHandler": "test/postgres/txrecipes_test.go", "doOnBoth": "test/failover/migration_test.go",
+		"sellHandler": "test/postgres/txrecipes_test.go", "doWhileMoving": "test/failover/migration_test.go",
 		"routes": "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",

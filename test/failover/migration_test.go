@@ -38,10 +38,12 @@ func TestMigrationToShardsWithStop(t *testing.T) {
 	}
 }
 
-func doOnBoth(ctx context.Context, slot, shards *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {
-	return slot.Do(ctx, key, func(ctx context.Context, _ *redlock.Lease) error {
-		return shards.Do(ctx, key, work)
-	})
+// doWhileMoving is the recipe in docs/recipes.md.
+func doWhileMoving(ctx context.Context, from, to *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {
+	if from == to {
+		return from.Do(ctx, key, work)
+	}
+	return from.Do(ctx, key, func(ctx context.Context, _ *redlock.Lease) error { return to.Do(ctx, key, work) })
 }
 
 func TestMigrationToShardsWithoutStop(t *testing.T) {
@@ -55,9 +57,9 @@ func TestMigrationToShardsWithoutStop(t *testing.T) {
 	before, after := lockers()
 	slot, shards := lockers()
 	// This could not finish if the two kinds excluded each other.
-	must(t, doOnBoth(ctx, before, after, "k", doNothing))
+	must(t, doWhileMoving(ctx, before, after, "k", doNothing))
 
-	must(t, doOnBoth(ctx, slot, shards, "k", func(ctx context.Context, _ *redlock.Lease) error {
+	must(t, doWhileMoving(ctx, slot, shards, "k", func(ctx context.Context, _ *redlock.Lease) error {
 		for _, l := range []*redlock.Locker{before, after} {
 			if err := l.TryDo(ctx, "k", doNothing); !errors.Is(err, redlock.ErrHeld) {
 				t.Errorf("got %v, want ErrHeld", err)
@@ -78,7 +80,7 @@ func TestMigrationToShardsWithoutStop(t *testing.T) {
 		for range 50 {
 			done := make(chan error)
 			go func() { done <- other.Do(ctx, "k", work) }()
-			must(t, errors.Join(doOnBoth(ctx, slot, shards, "k", work), <-done))
+			must(t, errors.Join(doWhileMoving(ctx, slot, shards, "k", work), <-done))
 		}
 	}
 }
