@@ -49,6 +49,7 @@ var corrections = map[string][]correction{
 	}),
 	"e7b91fc": telemetryCorrections,
 	"aaf0041": telemetryCorrections,
+	"66ba796": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

@@ -23,6 +23,7 @@
 //   - So do its records of the transactional guard and of requests without a key.
 //     The transactional guard takes the same advisory lock as each release.
 //   - Releases since format 5 replay a record that has the mark of format 6.
+//     A stored mark still makes its replay wait for a standby.
 //   - redlock still has the flags and JSON fields in testdata/redlock, and the
 //     exit statuses and environment variables in redlock_test.go.
 //   - redlock-bench still has the flags and JSON fields in testdata/bench, and the

@@ -27,6 +27,7 @@ var firstFormat = map[string]int{
 	"marker": 3, "readers": 3, "queue": 3, "reservation": 3, "slots": 3, "hold": 3,
 	"job": 4, "braces": 4, "shards": 4,
 	"tx": 5, "advisory": 5, "keyless": 5,
+	"tx-marked": 6,
 }
 
 // forEachStored runs f as a subtest for each release that has a fixture of the given kind,

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 	"github.com/quorumlock/quorumlock/test/released/past"
+	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
 // During an upgrade, a retry can reach a process that does not know the mark of format 6.
@@ -17,7 +18,10 @@ func TestReleasesReplayMarkedRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	db, dsn := startSynchronousPair(t)
+	withStandby(t, func(db *sql.DB, dsn string) { testReleasesReplay(t, db, dsn) })
+}
+
+func testReleasesReplay(t *testing.T, db *sql.DB, dsn string) {
 	request := idempotency.Request{Key: idempotency.Key{Operation: "orders", Principal: "u1", Value: "k"}, Fingerprint: "v1"}
 	_, _, err := newTxGuard(t, db, false).Do(t.Context(), request, func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		return idempotency.Result{Response: []byte("placed")}, nil
@@ -38,32 +42,31 @@ func TestReleasesReplayMarkedRecord(t *testing.T) {
 	}
 }
 
-// startSynchronousPair starts a primary and its synchronous standby, and connects to the primary.
-func startSynchronousPair(t *testing.T) (db *sql.DB, dsn string) {
+// A replay waits for the standby by locking the record, which leaves a new xmax in its row.
+func TestStoredMarkMakesReplayAwaitStandby(t *testing.T) {
+	t.Parallel()
+	forEachSince(t, firstFormat["tx-marked"], func(t *testing.T, release past.Release) {
+		withStandby(t, func(_ *sql.DB, dsn string) {
+			db := restoreDatabase(t, dsn, storedFile(release, "tx-marked.sql"))
+			ageRows(t, db, 0)
+			checkout := newCheckout(t, newTxGuard(t, db, false))
+			checkReplay(t, checkout, scene.Committed, 201)
+			checkReplay(t, checkout, scene.Rejected, 402)
+			if n := queryInt(t, db, "SELECT count(*) FROM idempotency_record WHERE xmax::text <> '0'"); n != 1 {
+				t.Errorf("%d replays waited, want only that of the committed order", n)
+			}
+		})
+	})
+}
+
+func withStandby(t *testing.T, f func(db *sql.DB, dsn string)) {
 	t.Helper()
 	pgproc.Require(t)
-	primary, err := pgproc.Start(t.Context())
+	err := scene.WithStandby(t.Context(), func(db *sql.DB, dsn string) error {
+		f(db, dsn)
+		return nil
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { primary.Close() })
-	dsn = primary.DSN("postgres")
-	db, err = sql.Open("pgx", dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	db.SetMaxIdleConns(0) // no connection survives the restart
-	if _, err := db.ExecContext(t.Context(), "ALTER SYSTEM SET synchronous_standby_names = '*'"); err != nil {
-		t.Fatal(err)
-	}
-	if err := primary.Restart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	standby, err := primary.Standby(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { standby.Close() })
-	return db, dsn
 }

@@ -40,6 +40,7 @@ var Releases = []Release{
 	{Commit: "e1480684fffe86e3295269212568f0acb29d6ebc", Format: 4, Modules: []string{".", "telemetry"}},
 	{Commit: "e7b91fc81847905e4cc271848d8f4314e1cfbc36", Format: 5, Modules: []string{".", "telemetry"}},
 	{Commit: "aaf0041aaf49d266b802d059ed8b3af0e5b5c796", Format: 5, Modules: []string{".", "telemetry"}},
+	{Commit: "66ba796c5d9d81930fa9036f80fc005e59010e9e", Format: 6, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.

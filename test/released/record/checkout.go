@@ -23,6 +23,16 @@ func recordSealedTx(ctx context.Context, file string) error {
 	return recordPostgres(ctx, file, func(ctx context.Context, db *sql.DB) error { return storeTx(ctx, db, true) })
 }
 
+// recordMarkedTx is like recordTx, on a server with a synchronous standby.
+func recordMarkedTx(ctx context.Context, file string) error {
+	return scene.WithStandby(ctx, func(db *sql.DB, dsn string) error {
+		if err := storeTx(ctx, db, false); err != nil {
+			return err
+		}
+		return dumpDatabase(ctx, dsn, file)
+	})
+}
+
 // storeTx creates the records of a transactional guard, with and without keys.
 func storeTx(ctx context.Context, db *sql.DB, sealed bool) error {
 	if _, err := db.ExecContext(ctx, scene.OrdersSchema); err != nil {

@@ -24,10 +24,11 @@ var kinds = map[string]func(context.Context, *recording) error{
 	"shards":      storeBracedKeys,
 }
 
-// guardKinds maps each fixture that format 5 adds to the function that writes it.
+// guardKinds maps each fixture that formats 5 and 6 add to the function that writes it.
 var guardKinds = map[string]func(ctx context.Context, file string) error{
 	"tx.sql":        recordTx,
 	"tx-sealed.sql": recordSealedTx,
+	"tx-marked.sql": recordMarkedTx,
 	"advisory.json": recordAdvisoryLock,
 	"keyless.sql":   recordKeylessPostgres,
 	"keyless.redis": recordKeylessRedis,

@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', '26L4ML5R2YHVZCH4NVNZ3ISQOW', '2027-01-02 03:02:11.571377+00', 1, '2027-01-02 03:02:11.569577+00', NULL, 'a program', '', '\x73026b312e5dcc77c6f5afd52dac60dc93434ead885a9911ed74acfe3ddfa3765512e8862c8bb4e8ebb7ab250595cd9dabc9f6b13f4317dfda76a829cfedd90d6b933b7995f6ccabc9efb2d5c30160b4d9', '2027-01-03 03:02:12.569577+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'MTUX4NECNAXREX6FC3AJD6K5QG', '2027-01-02 03:02:11.574002+00', 1, '2027-01-02 03:02:11.571871+00', NULL, 'a program', '', '\x73026b318ca30349864fd0286d39fac15cec58927b27942ef490a860298e089f893ffcee173fc63064bf3a18858b3cfb0783843089456d974e661528ef257d7b57204bc98c97cb38281d9072d54c37fa44', '2027-01-03 03:02:12.571871+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', '2HSIWZNA2I4FZ5YAFERW4XWKMD', '2027-01-02 03:02:11.574568+00', 1, '2027-01-02 03:02:11.574568+00', NULL, 'a program', '', '\x73026b31d64d8c1af8823a9995be735ed2d4e729c49a9ef1e28186704c1d99c6eb', '2027-01-03 03:02:12.574568+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', 'XPIKTE6GWW7IUAGT4XEFC6KFNC', '2027-01-02 03:02:11.576194+00', 1, '2027-01-02 03:02:11.575545+00', NULL, 'a program', '', '\x73026b31ca21f28e99647deba9e40149df827a0002aa5d113ce4c9024807039396567ca9b18065654af1602c9c30288240f87f70f6e2be56f78559f4be58ddeba73646cdb4e06b485ae13c21bc0d722922', '2027-01-03 03:02:12.575545+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', 'IZFON2E32OVHVYTG3AD5GZIVLD', '2027-01-02 03:02:11.577332+00', 1, '2027-01-02 03:02:11.576658+00', NULL, 'a program', '', '\x73026b31288e6d640c22ae8937645e15c2ae860cb1f0e011ead314c2620b72ae81b2510d00fac577670519d98bc058bfca09a5f4f2f17ff5a36fb3f61f0d7aa71786ab4675b1e8e42ea8576c132706cfa6', '2027-01-03 03:02:12.576658+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'Q33B4PRZ4UPMQLM4YG57GSMFN3', '2027-01-02 03:02:11.578526+00', 1, '2027-01-02 03:02:11.57793+00', NULL, 'a program', '', '\x73026b318295e1190005076029af8d3e08e1f93de8f0c16d018c7f4c974804dde6ba7b8b4cfc0bd0312fb09fc9258ab592f768e2d168edd85877634623e2c6899dd39ff5619dda079e6f8e2e55aa1ed2f9', '2027-01-03 03:02:12.57793+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', 'D52CA7UD6JABUGUKRVVIRGQFGP', '2027-01-02 03:02:11.579477+00', 1, '2027-01-02 03:02:11.57903+00', NULL, 'a program', '', '\x73026b3141e9ebddaa38b05e4b32d480821edb653a51efccf8e09f762cd5d53e977dc5020b250f61e488c11697756cbb9cee4d59673889399a458dd0d438226b70cb13236e6d17e04f82c488f85f330b7e', '2027-01-03 03:02:12.57903+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', '6XP5GHHTVDHDKYT3RDSWY5UEF5', '2027-01-02 03:02:11.580796+00', 1, '2027-01-02 03:02:11.580301+00', NULL, 'a program', '', '\x73026b31ebce279036387090277dd9dea8ac4b9fbaee4f783e3d8cb7995dd423095742969f383c10cc6ff79b1f551b094a9bfb5009bde6d6c815c893fc6ba2907b0452f6e9bad239956cb0cdfddd5419ee', '2027-01-03 03:02:12.580301+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', 'D6HA5FE4DGHBSDL2BDFLQYVM7S', '2027-01-02 03:02:11.581751+00', 1, '2027-01-02 03:02:11.581267+00', NULL, 'a program', '', '\x73026b31f7d7048f0566d14a5c9263e5cab3477f77a789b8963295ff62b2fab19877da04fb7e75342e47b39c5e74a6211b8e329a332d5b493b97c6def0cc3c802e8d6e8da83ef317951e5b4ea01793b70c', '2027-01-03 03:02:12.581267+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', '2VUAK7FPZQVVXAFCBQVR76PLWF', '2027-01-02 03:02:11.582885+00', 1, '2027-01-02 03:02:11.582411+00', NULL, 'a program', '', '\x73026b31c85675aef1cad2af8d00c5052daaf015132e62f9cd886d4b7bece6945826d46cb6449a036a961ac2c08c9b2bb09374721baf55fb9a5787bc85e9b8c77ad0c8d152b4caad4924af0ac117617343', '2027-01-03 03:02:12.582411+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', 'N6IDLQKF2FRAYOSIN6RHUNLWOG', '2027-01-02 03:02:11.583867+00', 1, '2027-01-02 03:02:11.583433+00', NULL, 'a program', '', '\x73026b310af7ecf313bb692aea2cfef75bd2c0d88086750e146cc2d0bff7f0421ace2b518f1d2f3ac20443e63d24a22735a88edcdd49cfaf145b083f1a69e5467e52a7235ce92232e308bed826d1833fea', '2027-01-03 03:02:12.583433+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'AMLMJPDF3E36C6YM56KBCUMZIQ', '2027-01-02 03:02:11.586703+00', 1, '2027-01-02 03:02:11.586113+00', NULL, 'a program', '', '\x73026b31114cd864980930bdb9e5879c9f088148b757cf8ea8ac148bf46a505270692f1e850dada02ab95fb884c41fe1985f4ed06e62befd6726859c555d4260713ca6870b9d4dffb78e1458b5c8c3c2c9', '2027-01-03 03:02:12.586113+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'FBH4EAY3AMIUGOVP4EXQ4ZEDJG', '2027-01-02 03:02:11.587681+00', 1, '2027-01-02 03:02:11.58719+00', NULL, 'a program', '', '\x73026b315109b73d28515424f9b6217648c17a1d4030c7234d0a1d17848a9bc35259ea9eb0519240215f2ee8c5445a9ea65f3cdc02589ef38985b1e5d12b5e09a3c4d441cc26cfbcc372e8a9948ded0f7c', '2027-01-03 03:02:12.58719+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', 'LSQUDXTVTXSYKJBZBOSNKEC6HF', '2027-01-02 03:02:11.588619+00', 1, '2027-01-02 03:02:11.588157+00', NULL, 'a program', '', '\x73026b310e5ec452f024e5bc021b7a5fead3d38401564cd3e9e468ac0b77a96268360dd0623b95c76445b79b02b5bdab71bb1abfd042953b825c697edac3defbda5ab198ae639c09849880cf9799f6f00a', '2027-01-03 03:02:12.588157+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', 'T7HJUEPSMKEOMYGSJ4NTXXYTSY', '2027-01-02 03:02:11.589587+00', 1, '2027-01-02 03:02:11.58912+00', NULL, 'a program', '', '\x73026b31f7b1ea3250ff289cc388327a854f494fe93cc1ee2273346f63dffd1a16b2f0ded60953fdf7c5a2e8414fa22f56619e655848e38375a9a4ec434d9ad6ceae97b186e58b9a4528c138f218c659b0', '2027-01-03 03:02:12.58912+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', 'WVV52YISIHLUQAZHLPHNPGZVJK', '2027-01-02 03:02:11.59043+00', 1, '2027-01-02 03:02:11.590055+00', NULL, 'a program', '', '\x73026b316fdb6f4c5f84a88a31bde75ab8fb7ffca67f51ea0799248d1b0d3b147e4ebc15cfe68497898db282cc0311f4126589ed63512a5f57898ff157222a16635a00d984caba267aa9416ec30ba2b2b4', '2027-01-03 03:02:12.590055+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'I7LVWOPWJXKZSNS6Q6LKGF25KO', '2027-01-02 03:02:11.591172+00', 1, '2027-01-02 03:02:11.590798+00', NULL, 'a program', '', '\x73026b318d540d622aa30a68d9694ce0e393a11e23d93d99a6d9e8d28b1ebc21bb2c8d3bae48b02793fabe6fadd5d1ac0f5b02db4e311f8783a51f43fbf82851d368fddbee1b1ae0b17f264a5c00d3bc28', '2027-01-03 03:02:12.590798+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', 'DVZRYHRPKVAM3VWUAQPY6BXB5Q', '2027-01-02 03:02:11.59201+00', 1, '2027-01-02 03:02:11.591625+00', NULL, 'a program', '', '\x73026b31d5413f643c394240ae7a18c4f2f42e200140e01acfb345431d21532cc12b9c308da88e657710a7ce3418a273b6fdea518954b73b8bb60b0177747b91c230789fe8768e699daee5b2824569469e', '2027-01-03 03:02:12.591625+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'W6D6NDKOXSMCW3ZHYGVH47C3HP', '2027-01-02 03:02:11.59242+00', 1, '2027-01-02 03:02:11.59242+00', NULL, 'a program', '', '\x73026b31e85a0427f0a8763313631a721fb2d330e54d2789ae0ca0d4cb8f403b40', '2027-01-03 03:02:12.59242+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
