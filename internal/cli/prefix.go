@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -61,9 +62,9 @@ func (p Prefix) source() string {
 	return "flag -prefix"
 }
 
-// Warn prints a warning to c.Stderr if p has characters that a user cannot see. Commands
-// still use such a prefix unchanged: other clients may have the same one, and trimming it
-// would give their locks a second holder.
+// Warn prints a warning to c.Stderr if p has characters that a user cannot see, or is
+// quoted. Commands still use such a prefix unchanged: other clients may have the same one,
+// and trimming it would give their locks a second holder.
 func (p Prefix) Warn(c Console) {
 	var fault string
 	switch {
@@ -75,6 +76,8 @@ func (p Prefix) Warn(c Console) {
 		fault = "is not valid UTF-8"
 	case strings.ContainsFunc(p.Text, isInvisible):
 		fault = "contains a control or invisible character"
+	case quoted.MatchString(p.Text):
+		fault = "includes its quotation marks, as from docker run --env-file"
 	default:
 		return
 	}
@@ -82,6 +85,9 @@ func (p Prefix) Warn(c Console) {
 	fmt.Fprintf(c.Stderr, "%s: warning: %v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix\n",
 		c.Program, p, fault)
 }
+
+// quoted matches text in quotation marks, and any comment that follows it in a file of variables.
+var quoted = regexp.MustCompile(`^["'“‘].*["'”’](?:\s+#.*)?$`)
 
 // isInvisible reports whether r has no glyph, or looks like an ASCII space but is not one.
 func isInvisible(r rune) bool {

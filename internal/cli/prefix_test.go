@@ -29,17 +29,21 @@ func TestPrefixFlagOverridesEnvironment(t *testing.T) {
 	}
 }
 
-func TestPrefixWarnsOfInvisibleCharacters(t *testing.T) {
+func TestPrefixWarnsOfUnintendedCharacters(t *testing.T) {
 	for prefix, want := range map[Prefix]string{
 		{"", false}:        "",
 		{"lock:", true}:    "",
 		{"{locks}:", true}: "",
+		{`"a":b's:`, true}: "",
 		{"my app:", true}:  "",
 		{"clé:锁:🔒", false}: "",
 
 		{"lock:\r", true}:       `prog: warning: prefix "lock:\r" from REDLOCK_PREFIX ends with a carriage return`,
 		{"lock:\r", false}:      `prog: warning: prefix "lock:\r" from -prefix ends with a carriage return`,
 		{"lock:\n", true}:       `"lock:\n" from REDLOCK_PREFIX starts or ends with white space`,
+		{`"lock:"`, true}:       `prefix "\"lock:\"" from REDLOCK_PREFIX includes its quotation marks`,
+		{`'a:' # b`, true}:      "quotation marks",
+		{`""`, true}:            "quotation marks",
 		{" lock:", true}:        `" lock:" from REDLOCK_PREFIX starts or ends with white space`,
 		{" ", true}:             `" " from REDLOCK_PREFIX starts or ends with white space`,
 		{"lock:\u00a0", true}:   `"lock:\u00a0" from REDLOCK_PREFIX starts or ends with white space`,

@@ -33,7 +33,7 @@ func TestParseRejectsEmptyEntries(t *testing.T) {
 
 func TestParseNamesCause(t *testing.T) {
 	for list, want := range map[string]string{
-		"secret":                               "scheme",
+		"secret":                               "missing port",
 		"http://:secret@a":                     "scheme",
 		`"redis://:secret@a"`:                  "quotation mark",
 		"compose":                              "run and drill",
@@ -41,7 +41,7 @@ func TestParseNamesCause(t *testing.T) {
 		"a:65536":                              "invalid port",
 		"redis://:secret@a:x":                  "invalid port",
 		"redis://:secret@":                     "missing host",
-		"redis://a;b":                          "scheme",
+		"redis://a;b":                          "missing port",
 		"redis://:secret@a/x":                  "database number",
 		"redis://:secret@a?ssl_cert_reqs=none": `option "ssl_cert_reqs"`,
 		"redis://a?secret":                     "unsupported URL option",

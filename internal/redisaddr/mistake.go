@@ -15,6 +15,7 @@ var (
 	unusualSpace = regexp.MustCompile(unusualSpacePattern)
 	joinedURL    = regexp.MustCompile(unusualSpacePattern + urlStartPattern)
 	portOnly     = regexp.MustCompile(`^:?\d+$`)
+	hostOnly     = regexp.MustCompile(`^(?:\w[\w.-]*|\[[[:xdigit:]]*:[\w:.%-]+\])(?:\s|$)`)
 	yamlList     = regexp.MustCompile(`^(?:-|---|\[[\w.-]+:\d+\])(?:\s|$)`)
 	yamlKey      = regexp.MustCompile(`^[\w.-]+:(?:\s|$)`)
 )
@@ -47,6 +48,8 @@ func explainMistake(entry string, err error) error {
 		return mistakeError{err, "YAML lists are not supported: write a:6379,b:6379"}
 	case yamlKey.MatchString(entry) && errors.Is(err, ErrScheme):
 		return mistakeError{err, "missing port, or a YAML key: write a:6379,b:6379"}
+	case hostOnly.MatchString(entry) && errors.Is(err, ErrScheme):
+		return mistakeError{err, "missing port: write host:port, as in a:6379, or a URL such as redis://a"}
 	}
 	return err
 }

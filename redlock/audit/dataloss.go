@@ -75,10 +75,10 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 		add(Warning, "runs KeyDB, whose scripts ignore min-replicas-to-write, so a failover during a partition could give a lock two holders: %s", noReplicas)
 	case f.ClusterShards == 1 && !f.NeedsReplicas:
 		add(Warning, "is the master of its cluster's only shard, so it keeps accepting writes in a partition, and a replica's takeover could give a lock two holders: "+
-			"run two replicas, and set min-replicas-to-write 1 on all members (%s), with min-replicas-max-lag above 0; or %s", oneReplicaCost, noReplicas)
+			"%s, and then set min-replicas-to-write 1 on all members, with min-replicas-max-lag above 0; or %s", replicasFirst, noReplicas)
 	case !f.Cluster && !f.NeedsReplicas:
 		add(Warning, "keeps accepting writes if a partition separates it from its replicas, so a failover could give a lock two holders: "+
-			"set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", noReplicas)
+			"%s, and then set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", replicasFirst, noReplicas)
 	case isolation == 0:
 		add(Warning, "does not report %s, so the audit cannot tell how long it accepts writes in a partition: "+
 			"make sure that the setting is at most %v; the audit checks it only where CONFIG GET is allowed",
@@ -91,12 +91,12 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 			"to rule that out, %s", noReplicas)
 	}
 	if r.Strict && f.ClusterShards == 1 && f.NeedsReplicas && f.Replicas == 1 {
-		add(Note, "has min-replicas-to-write set; %s: run two replicas", oneReplicaCost)
+		add(Note, "has min-replicas-to-write set; with one replica, that setting stops all writes after a takeover: run two replicas")
 	}
 }
 
-// oneReplicaCost explains why a cluster of one shard needs a second replica.
-const oneReplicaCost = "with one replica, that setting stops all writes after a takeover"
+// replicasFirst precedes the advice to set min-replicas-to-write, which takes effect at once.
+const replicasFirst = "connect two replicas first, because a master without one will reject all writes"
 
 // isIrreplaceable reports whether the node seems to have no replica that could replace it.
 func isIrreplaceable(f *node.Facts) bool {

@@ -2,10 +2,12 @@ package audit
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -94,5 +96,22 @@ func TestJudgeChecksClusterOfOneShard(t *testing.T) {
 			f.Replicas, f.NeedsReplicas, f.IsolationS = test.replicas, test.needsReplicas, test.isolation
 			wantFindings(t, Judge(a, r), test.want)
 		})
+	}
+}
+
+// While the only replica is down, the advised setting would stop all writes at once.
+func TestJudgeAdvisesReplicasBeforeRequiringThem(t *testing.T) {
+	for _, f := range []node.Facts{
+		{Discovery: "cluster", Cluster: true, ClusterShards: 1, Unreported: []string{redisfacts.AbsentReplicas}},
+		{Discovery: "sentinel"},
+	} {
+		a, r := goodNodes(1), defaultRules
+		r.Strict = true
+		facts := a[0].Facts
+		facts.Discovery, facts.Cluster, facts.ClusterShards, facts.Unreported = f.Discovery, f.Cluster, f.ClusterShards, f.Unreported
+		const want = "connect two replicas first, because a master without one will reject all writes, and then set min-replicas-to-write 1"
+		if got := fmt.Sprint(Judge(a, r).Findings); !strings.Contains(got, want) {
+			t.Errorf("%s: no %q in %s", f.Discovery, want, got)
+		}
 	}
 }
