@@ -1,0 +1,127 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/roster"
+)
+
+// truncatedLen is the length to which application data is truncated. Every lock token and job
+// record is shorter, but a roster need not be.
+const truncatedLen = 512
+
+// A keyReader reads keys from one server. It reads only the start of application data, because
+// replies count toward maxmemory: large ones make a server evict keys or reject writes.
+type keyReader struct {
+	server
+	visit         func(storedKey)
+	lacksGetRange bool // the server or its ACL rejects GETRANGE
+}
+
+// read visits all keys that exist and are readable, and returns the first error.
+func (r *keyReader) read(ctx context.Context, stored []string) error {
+	if r.lacksGetRange {
+		return r.readWhole(ctx, stored, nil)
+	}
+	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd {
+		return p.GetRange(ctx, name, 0, truncatedLen-1)
+	})
+	if err != nil {
+		return err
+	}
+	var first error
+	var again []string
+	rejected := map[string]bool{}
+	for _, k := range replies {
+		start, err := k.value.Result()
+		switch {
+		case k.ttl.Err() != nil:
+			first = cmp.Or(first, k.ttl.Err())
+		case k.ttl.Val() == -2, isWrongType(err):
+			r.visitIfExists(k)
+		case start == "": // the key may have been created since, so only GET can tell
+			again = append(again, k.name)
+			rejected[k.name] = err != nil && !errors.Is(err, redis.Nil)
+		case len(start) == truncatedLen && hasRosterHeader(start):
+			again = append(again, k.name)
+		default:
+			r.visitIfExists(k)
+		}
+	}
+	err = r.readWhole(ctx, again, rejected)
+	if isConnectionError(err) {
+		return err
+	}
+	return cmp.Or(first, err)
+}
+
+// readWhole is like read, but uses GET. rejected holds the keys on which GETRANGE has failed. If
+// GET can read one of them, the cause was the command rather than the key.
+func (r *keyReader) readWhole(ctx context.Context, stored []string, rejected map[string]bool) (first error) {
+	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd { return p.Get(ctx, name) })
+	if err != nil {
+		return err
+	}
+	for _, k := range replies {
+		err := k.value.Err()
+		if errors.Is(err, redis.Nil) {
+			continue
+		}
+		if err == nil || isWrongType(err) {
+			err = k.ttl.Err()
+		}
+		if err != nil {
+			first = cmp.Or(first, err)
+			continue
+		}
+		r.lacksGetRange = r.lacksGetRange || rejected[k.name]
+		r.visitIfExists(k)
+	}
+	return first
+}
+
+// A keyReply holds a server's replies about one key.
+type keyReply struct {
+	name  string
+	value *redis.StringCmd
+	ttl   *redis.DurationCmd
+}
+
+// query sends get and PTTL for each key in one pipeline. It returns only connection errors.
+func (r *keyReader) query(ctx context.Context, stored []string, get func(redis.Pipeliner, string) *redis.StringCmd) ([]keyReply, error) {
+	p := r.Pipeline()
+	replies := make([]keyReply, len(stored))
+	for i, name := range stored {
+		replies[i] = keyReply{name, get(p, name), p.PTTL(ctx, name)}
+	}
+	if _, err := p.Exec(ctx); isConnectionError(err) {
+		return nil, err
+	}
+	return replies, nil
+}
+
+func (r *keyReader) visitIfExists(k keyReply) {
+	value, ttl := k.value.Val(), k.ttl.Val()
+	if ttl == -1 {
+		ttl = noTTL
+	}
+	if ttl < 0 {
+		return
+	}
+	if len(value) > truncatedLen && !hasRosterHeader(value) {
+		value = value[:truncatedLen] // to match the copies on nodes with GETRANGE
+	}
+	key, _ := r.removeTag(k.name)
+	r.visit(storedKey{key, k.name, r.shard, value, ttl})
+}
+
+func hasRosterHeader(value string) bool {
+	return strings.HasPrefix(value, roster.ReadersHeader) || strings.HasPrefix(value, roster.QueueHeader)
+}
+
+func isWrongType(err error) bool { return err != nil && redis.HasErrorPrefix(err, "WRONGTYPE") }
