@@ -35,7 +35,7 @@ func TestREADMEFirstCommandNeedsOnlyGo(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", strings.Fields(line)[1:]...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
-	if err != nil || !strings.HasSuffix(string(out), "verdict: clean\n") {
+	if err != nil || !strings.HasSuffix(string(out), "and excluded each other\nverdict: clean\n") {
 		t.Errorf("%s: %v\n%s", line, err, out)
 	}
 }

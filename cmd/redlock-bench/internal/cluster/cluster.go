@@ -144,6 +144,7 @@ type NodeState struct {
 	Err    error    // why the inspection failed
 
 	ShortestTTL time.Duration // among Keys, or zero if none is known
+	Scanned     time.Time     // when the inspection ended
 
 	auxiliary []string // keys that may outlive their locks; see Keys
 }
@@ -165,6 +166,7 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 func (c *Cluster) InspectNode(ctx context.Context, n cli.Node, prefix string) NodeState {
 	s := NodeState{URL: n.String()}
 	s.Err = c.fillState(ctx, n, prefix, &s)
+	s.Scanned = time.Now()
 	return s
 }
 
@@ -202,23 +204,39 @@ func deniesInfo(err error) bool {
 	return denied && !strings.Contains(err.Error(), "'select'") && !strings.Contains(err.Error(), "'client")
 }
 
+// AddAuxiliary adds locks that were used after Inspect, and their fence counters, to the keys that
+// DeleteAuxiliary deletes. That saves a second scan, which is slow on a large database. It skips
+// the nodes that did not reply.
+func (c *Cluster) AddAuxiliary(found []NodeState, prefix string, locks []string) {
+	for i, n := range cli.ListNodes(c.URLs) {
+		if err := found[i].Err; err != nil && !errors.As(err, new(redis.Error)) {
+			continue
+		}
+		for _, lock := range locks {
+			key := prefix + lock
+			found[i].auxiliary = append(found[i].auxiliary, n.Shard.AddTag(prefix, key), n.Shard.AddTag(prefix, keyname.Counter(key)))
+		}
+	}
+}
+
 // DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
 // errors, because those keys expire anyway.
 func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 	all := cli.ListNodes(c.URLs)
-	for i, s := range found {
-		if len(s.auxiliary) == 0 {
-			continue
+	cli.FanOut(len(found), func(i int) error {
+		keys := found[i].auxiliary
+		if len(keys) == 0 {
+			return nil
 		}
-		d, err := c.NewMasterClient(ctx, all[i], s.auxiliary[0])
+		d, err := c.NewMasterClient(ctx, all[i], keys[0])
 		if err != nil {
-			continue
+			return err
 		}
-		for some := range slices.Chunk(s.auxiliary, 1000) {
+		for some := range slices.Chunk(keys, 1000) {
 			d.Del(ctx, some...)
 		}
-		d.Close()
-	}
+		return d.Close()
+	})
 }
 
 // DeleteMarkers deletes the marker key of Config.Strict under prefix from all nodes,

@@ -2,11 +2,14 @@ package run
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/quorum"
 )
 
 // reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
@@ -15,6 +18,15 @@ const reconnectTime = 2 * time.Second
 // cleanupTime returns how long a run's releases get to reach slow nodes. It is well below the
 // TTL, or a leaked lock would expire before the check.
 func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTimeout) }
+
+// overdueAfter returns the remaining TTL below which a lock has leaked at the end of a drill. It
+// returns zero after a fault within the last TTL, which may have kept a release from a node.
+func (s settings) overdueAfter(faults []reportAct) time.Duration {
+	if len(faults) == 0 || faults[len(faults)-1].DoneS > (s.length-s.ttl).Seconds() {
+		return 0
+	}
+	return s.ttl / 4
+}
 
 // awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
 // would leave a minority's keys to expire, and the check would report them. It stops early
@@ -40,4 +52,23 @@ func (s settings) awaitCleanup(ctx context.Context, on testbed, limit, overdue t
 		}
 		clock.Sleep(ctx, clock.System{}, 50*time.Millisecond)
 	}
+}
+
+// couldSeeLeak reports whether found would show the last lease of some phase, had it not been
+// released. That lease was on a majority, of which one node must have been scanned before the lease
+// expired, with no fault in between.
+func (rec *recording) couldSeeLeak(found []cluster.NodeState, faults []reportAct) bool {
+	return slices.ContainsFunc(rec.phases, func(p *phase) bool {
+		expiry := time.Now().Add(p.last.Until - p.Now())
+		blind := 0
+		for i, n := range found {
+			faulted := slices.ContainsFunc(faults, func(a reportAct) bool {
+				return a.DoneS > p.last.Called.Seconds() && slices.Contains(a.Nodes, fmt.Sprint("n", i+1))
+			})
+			if faulted || n.Err != nil || n.Scanned.After(expiry) {
+				blind++
+			}
+		}
+		return blind < quorum.Majority(len(found))
+	})
 }

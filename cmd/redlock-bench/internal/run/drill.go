@@ -209,6 +209,9 @@ func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *r
 	if err := r.addFaults(t.acts, rec.holds, s, end); err != nil {
 		return recordingError(err)
 	}
+	if s.lockers < 2 || s.workers < 3 {
+		r.Check.Advice += "\nexclusion between clients was not tested: that needs at least -lockers 2 and -c 3"
+	}
 	render(text, "outcome", r.Outcome)
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/journal"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
+	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
@@ -296,6 +297,25 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	if !strings.Contains(text.String(), "FAULT: two holders at once: holder ") || !strings.Contains(text.String(), "verdict: FAILED") {
 		t.Errorf("text:\n%s", text)
 	}
+}
+
+func TestReusedFencingTokenFailsTheDrill(t *testing.T) {
+	redisproc.Require(t)
+	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-fenced", "-d", "1h", "-fault", "kill:1@59m")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	all := &peertest.FakeLocker{NextFence: func(n int64) fence.Token {
+		if n == 200 { // more leases than keys
+			cancel()
+		}
+		return 7
+	}}
+	d.open = func([]string, redlock.Config) (peer.Locker, error) { return all, nil }
+	if r, err := d.run(ctx); err != nil || r.Check.Clean {
+		t.Errorf("error %v, check %+v", err, r.Check)
+	}
+	wantText(t, text.String(), "FAULT: duplicate fencing token", "fencing tokens increased")
+	wantText(t, text.String(), "reused the fencing token", "no write lost")
 }
 
 // The fake locker never contacts the nodes, so it keeps granting while they are

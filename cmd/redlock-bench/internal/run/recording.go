@@ -75,6 +75,7 @@ type phase struct {
 	summary load.Summary
 	grants  journal.Grants
 	holds   *journal.Journal // shared by all phases
+	last    load.Cycle       // of the lease whose validity ends last
 }
 
 // collect moves the cycles that ended before the given time from the pool to the results,
@@ -83,6 +84,9 @@ func (p *phase) collect(before time.Duration, observe func(load.Cycle)) {
 	p.Drain(before, func(worker int, c load.Cycle) {
 		observe(c)
 		p.summary.Add(c)
+		if c.Until > p.last.Until {
+			p.last = c
+		}
 		if c.Acquired != 0 {
 			p.grants.Add(c.Acquired)
 			p.holds.Add(p.HoldOf(worker, c))

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,9 +27,10 @@ type report struct {
 	Timeline    []interval         `json:"timeline,omitempty"`
 	Quarantines []reportQuarantine `json:"quarantines,omitempty"` // in the order noticed
 	Phases      []reportPhase      `json:"phases"`
-	Busy        *reportBusy        `json:"busy,omitempty"`    // only with -busy
-	Outcome     *outcomes          `json:"outcome,omitempty"` // drill only
-	Stopped     string             `json:"stopped,omitempty"` // why a run with -n ended early
+	Busy        *reportBusy        `json:"busy,omitempty"`        // only with -busy
+	Outcome     *outcomes          `json:"outcome,omitempty"`     // drill only
+	Stopped     string             `json:"stopped,omitempty"`     // why a run with -n ended early
+	Competition *reportCompetition `json:"competition,omitempty"` // run only
 	Check       reportCheck        `json:"check"`
 }
 
@@ -127,6 +129,18 @@ type reportCheck struct {
 	Close       string   `json:"close,omitempty"`        // error from closing the lockers
 	MarkersLeft []string `json:"markers_left,omitempty"` // errors from deleting the marker keys of -strict
 	Advice      string   `json:"advice,omitempty"`
+
+	LeaksUntested bool `json:"leaks_untested,omitempty"` // a leaked lock could have vanished before the scan
+}
+
+// AllOverlaps returns how often a key had two holders, including in the competition.
+func (r report) AllOverlaps() int {
+	return r.Check.Overlaps + cmp.Or(r.Competition, &reportCompetition{}).Overlaps
+}
+
+// AllFenceFaults returns the number of wrong fencing tokens, including in the competition.
+func (r report) AllFenceFaults() int {
+	return r.Check.FenceFaults + cmp.Or(r.Competition, &reportCompetition{}).FenceFaults
 }
 
 // report returns a new report with the heading, settings and nodes filled in.
@@ -142,6 +156,9 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 		r.Settings.LengthS, r.Settings.QuarantineS = s.length.Seconds(), s.quarantine().Seconds()
 	case s.cycles == 0:
 		r.Settings.PhaseS = s.length.Seconds()
+	}
+	if !s.isDrill() {
+		r.Competition = new(reportCompetition)
 	}
 	for _, d := range s.rtt {
 		r.Settings.RTTMS = append(r.Settings.RTTMS, cli.Millis(d))
@@ -214,7 +231,7 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 		c.fault("could not scan a majority of the nodes for leftover locks")
 	}
 	c.Clean = v.Clean() && len(c.Faults) == 0
-	earlier := r.Check.Advice
+	earlier := strings.TrimSpace(r.Check.Advice)
 	r.Check = c
 	if r.Settings.BestEffort {
 		r.Check.Advice = r.bestEffortAdvice()

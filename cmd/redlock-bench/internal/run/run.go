@@ -65,7 +65,7 @@ func Command(args []string, c cli.Console) (int, error) {
 
 // newRun returns a session for the run command that prints its report to text.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: peer.Dialer(s.nodes.Certificates), load: func(ctx context.Context, on testbed, rec *recording, r *report) error {
+	return session{settings: s, text: text, competeFor: competitionTime, start: cluster.Start, open: peer.Dialer(s.nodes.Certificates), load: func(ctx context.Context, on testbed, rec *recording, r *report) error {
 		return s.runPhases(ctx, on, rec, r, text)
 	}}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
@@ -29,6 +30,8 @@ type session struct {
 
 	// load runs the workloads, and adds their results to r and the history to rec.
 	load func(ctx context.Context, on testbed, rec *recording, r *report) error
+
+	competeFor time.Duration // length of the competition after the load; if zero, there is none
 }
 
 // run starts the nodes, applies the load and checks the history. If ctx is
@@ -74,11 +77,20 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
 	if s.isDrill() && err == nil {
-		s.awaitCleanup(ctx, on, reconnectTime, 0)
+		s.awaitCleanup(ctx, on, reconnectTime, s.overdueAfter(r.Faults))
 	} else if err == nil {
 		s.awaitCleanup(ctx, on, s.cleanupTime(), s.ttl-s.hold-s.cleanupTime())
 	}
 	closing := load.CloseAll(after, on.lockers)
+	completed := err == nil && ctx.Err() == nil && r.Stopped == ""
+	competes := s.competeFor > 0 && completed && !rec.holds.Empty()
+	if competes {
+		found = c.Inspect(after, prefix) // first, or a leaked lock could expire unseen
+		l := s.competition(r.Phases)
+		closing = errors.Join(closing, s.compete(ctx, on, l, &r))
+		c.AddAuxiliary(found, prefix, l.Keys(0))
+		r.Interrupted = ctx.Err() != nil
+	}
 	var markersLeft []error
 	if s.strict {
 		markersLeft = c.DeleteMarkers(after, prefix)
@@ -86,7 +98,9 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	if err != nil {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
-	found = c.Inspect(after, prefix)
+	if !competes {
+		found = c.Inspect(after, prefix)
+	}
 	after, cancel := context.WithTimeout(after, cli.CloseTimeout)
 	defer cancel()
 	c.DeleteAuxiliary(after, found)
@@ -95,6 +109,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
 	r.judge(verdict, found, closing)
+	r.Check.LeaksUntested = r.Check.Left == 0 && !rec.couldSeeLeak(found, r.Faults)
 	for _, err := range markersLeft {
 		r.Check.MarkersLeft = append(r.Check.MarkersLeft, err.Error())
 	}

@@ -38,6 +38,7 @@ func testSession(t *testing.T, nodes string, args ...string) (session, *bytes.Bu
 	var text bytes.Buffer
 	run := newRun(s, &text)
 	run.open = patientLocker
+	run.competeFor = 0 // see runCompetition
 	return run, &text
 }
 

@@ -1,0 +1,104 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
+)
+
+// A locker queues its own goroutines, so a run's phases would pass even if the nodes granted
+// every request. The run therefore ends with a competition between separate lockers.
+const (
+	competitionTime    = time.Second // includes connecting
+	competitionLockers = 3
+	competitionWorkers = 12
+	competitionHold    = 5 * time.Millisecond
+)
+
+// reportCompetition holds the result of a competition. No other count includes its leases.
+type reportCompetition struct {
+	Clients     int `json:"clients"` // lockers that met another on a key; 0 if exclusion was not tested
+	Holds       int `json:"holds"`
+	Overlaps    int `json:"overlaps"`
+	FenceFaults int `json:"fence_faults"`
+}
+
+// competition returns the workload of the competition that follows phases.
+func (s settings) competition(phases []reportPhase) load.Config {
+	l := load.Config{
+		Workers: min(max(s.workers, 2), competitionWorkers), Seed: s.seed + 2, FirstID: s.workers,
+		Try: true, Hold: competitionHold, Backoff: time.Millisecond,
+	}
+	keys := max(1, l.Workers/competitionLockers)
+
+	// If attempts are rare or slow, clients meet only if a hold outlasts the next attempt.
+	if s.rate > 0 {
+		l.Rate = max(s.rate, 2)
+		l.Hold = max(l.Hold, 2*time.Second/time.Duration(l.Rate))
+	}
+	if l.Hold > competitionHold {
+		keys = 1
+	}
+	if release := phases[len(phases)-1].Took["release"]; release != nil {
+		roundTrip := time.Duration(release.P50) * time.Microsecond
+		l.Hold = max(l.Hold, 2*roundTrip)
+	}
+	l.Hold = min(l.Hold, s.ttl/2)
+
+	names := load.NumberedKeys("clients:", keys)
+	l.Keys = func(int) []string { return names }
+	return l
+}
+
+// compete runs l on new lockers, closes them, and adds the result to r. Only a violation fails the
+// check: the lockers may be unable to connect, or find the nodes in quarantine. The error is from
+// opening or closing them.
+func (s session) compete(ctx context.Context, on testbed, l load.Config, r *report) (err error) {
+	defer func() { err = errors.Join(err, load.CloseAll(ctx, l.Lockers)) }()
+	for range min(l.Workers, competitionLockers) {
+		locker, err := s.open(on.URLs, s.config(on.Cluster, on.prefix))
+		if err != nil {
+			return err
+		}
+		l.Lockers = append(l.Lockers, locker)
+	}
+	pool := l.Start(ctx, time.Now())
+	pool.Sleep(s.competeFor)
+	pool.Stop(load.StopTimeout)
+
+	v := pool.History().Judge()
+	r.Competition = &reportCompetition{Clients: countRivals(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
+	r.Check.Faults = append(r.Check.Faults, v.Faults()...)
+	return nil
+}
+
+// countRivals returns the number of lockers that met another: one got its answer while the other
+// held the key. Only then can a wrong grant appear in the history.
+func countRivals(pool *load.Pool) int {
+	lockerOf := func(h history.Hold) int { return (h.Holder - pool.FirstID) % len(pool.Lockers) }
+	holds := pool.History().Holds
+	met := map[int]bool{}
+	for worker, c := range pool.Between(0, load.Forever) {
+		attempt := pool.HoldOf(worker, c)
+		answered := c.Acquired // zero after a failure
+		if c.Result == load.Held {
+			answered = c.Ended
+		}
+		i := slices.IndexFunc(holds, func(h history.Hold) bool {
+			held := h.Acquired <= answered && answered < min(h.Released, h.Until)
+			return held && h.Key == attempt.Key && lockerOf(h) != lockerOf(attempt)
+		})
+		if i >= 0 {
+			met[lockerOf(attempt)] = true
+			met[lockerOf(holds[i])] = true
+		}
+		if len(met) == len(pool.Lockers) {
+			break
+		}
+	}
+	return len(met)
+}
