@@ -204,39 +204,23 @@ func deniesInfo(err error) bool {
 	return denied && !strings.Contains(err.Error(), "'select'") && !strings.Contains(err.Error(), "'client")
 }
 
-// AddAuxiliary adds locks that were used after Inspect, and their fence counters, to the keys that
-// DeleteAuxiliary deletes. That saves a second scan, which is slow on a large database. It skips
-// the nodes that did not reply.
-func (c *Cluster) AddAuxiliary(found []NodeState, prefix string, locks []string) {
-	for i, n := range cli.ListNodes(c.URLs) {
-		if err := found[i].Err; err != nil && !errors.As(err, new(redis.Error)) {
-			continue
-		}
-		for _, lock := range locks {
-			key := prefix + lock
-			found[i].auxiliary = append(found[i].auxiliary, n.Shard.AddTag(prefix, key), n.Shard.AddTag(prefix, keyname.Counter(key)))
-		}
-	}
-}
-
 // DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
 // errors, because those keys expire anyway.
 func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 	all := cli.ListNodes(c.URLs)
-	cli.FanOut(len(found), func(i int) error {
-		keys := found[i].auxiliary
-		if len(keys) == 0 {
-			return nil
+	for i, s := range found {
+		if len(s.auxiliary) == 0 {
+			continue
 		}
-		d, err := c.NewMasterClient(ctx, all[i], keys[0])
+		d, err := c.NewMasterClient(ctx, all[i], s.auxiliary[0])
 		if err != nil {
-			return err
+			continue
 		}
-		for some := range slices.Chunk(keys, 1000) {
+		for some := range slices.Chunk(s.auxiliary, 1000) {
 			d.Del(ctx, some...)
 		}
-		return d.Close()
-	})
+		d.Close()
+	}
 }
 
 // DeleteMarkers deletes the marker key of Config.Strict under prefix from all nodes,

@@ -27,7 +27,7 @@ func (r report) bestEffortAdvice() string {
 		f := nodes.Fault(a.Kind)
 		return a.Error == "" && (f == nodes.Flush || f.Restarts() && r.Settings.Nodes != cli.KindCompose) // containers persist every write
 	})
-	switch twoHolders := r.AllOverlaps() > 0; {
+	switch twoHolders := r.Total().Overlaps > 0; {
 	case twoHolders && lostKeys:
 		return "-best-effort lets a node vote right after it loses its keys, so two holders are its expected cost: " + remedy
 	case twoHolders && r.Settings.Nodes == cli.KindRemote:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
@@ -25,6 +26,7 @@ type reportCompetition struct {
 	Holds       int `json:"holds"`
 	Overlaps    int `json:"overlaps"`
 	FenceFaults int `json:"fence_faults"`
+	Left        int `json:"left"` // locks that a majority still had after Close
 }
 
 // competition returns the workload of the competition that follows phases.
@@ -54,25 +56,35 @@ func (s settings) competition(phases []reportPhase) load.Config {
 	return l
 }
 
-// compete runs l on new lockers, closes them, and adds the result to r. Only a violation fails the
-// check: the lockers may be unable to connect, or find the nodes in quarantine. The error is from
-// opening or closing them.
-func (s session) compete(ctx context.Context, on testbed, l load.Config, r *report) (err error) {
-	defer func() { err = errors.Join(err, load.CloseAll(ctx, l.Lockers)) }()
+// compete runs the competition on new lockers, deletes its keys, and adds the result to r. found is
+// the state of the nodes. Only a violation fails the check: the lockers may be unable to connect, or
+// find the nodes in quarantine. The error is from opening or closing them.
+func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeState, r *report) error {
+	l := s.competition(r.Phases)
 	for range min(l.Workers, competitionLockers) {
 		locker, err := s.open(on.URLs, s.config(on.Cluster, on.prefix))
 		if err != nil {
-			return err
+			return errors.Join(err, load.CloseAll(ctx, l.Lockers))
 		}
 		l.Lockers = append(l.Lockers, locker)
 	}
 	pool := l.Start(ctx, time.Now())
 	pool.Sleep(s.competeFor)
 	pool.Stop(load.StopTimeout)
+	err := load.CloseAll(ctx, l.Lockers)
+	held := on.DeleteLocks(context.WithoutCancel(ctx), found, on.prefix, l.Keys(0))
 
 	v := pool.History().Judge()
 	r.Competition = &reportCompetition{Clients: countRivals(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
 	r.Check.Faults = append(r.Check.Faults, v.Faults()...)
+	if err != nil {
+		return err // Close has admitted that keys may be left
+	}
+	// Close need not wait for a minority, so only a majority shows a leak.
+	r.Competition.Left = len(held)
+	for _, key := range held {
+		r.Check.fault("key %q was left on a majority of the nodes by competing clients", key)
+	}
 	return nil
 }
 

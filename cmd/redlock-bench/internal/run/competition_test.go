@@ -100,6 +100,32 @@ func TestFencingTokensOutOfOrderBetweenClientsFailTheRun(t *testing.T) {
 	wantText(t, text.String(), "FAULT: duplicate fencing token", "fencing tokens increased")
 }
 
+// Without NX, SET with GET still reports the holder, but leaves the loser's token behind.
+func TestCompetitorsLeakFailsTheRunOnlyOnMajority(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	for _, copies := range []int{1, 2} {
+		s, text := testSession(t, strings.Join(urls, ","), "-durable")
+		all := &peertest.FakeLocker{}
+		s.open = func(_ []string, cfg redlock.Config) (peer.Locker, error) {
+			all.OnRelease = func(ctx context.Context, key string) {
+				for _, c := range clients[:copies] {
+					if key == "clients:0" {
+						c.Set(ctx, cfg.KeyPrefix+key, "token", time.Hour)
+					}
+				}
+			}
+			return all, nil
+		}
+		r, wantClean := runCompetition(t, s), copies == 1
+		if r.Check.Clean != wantClean || strings.Contains(text.String(), "no lock left") != wantClean {
+			t.Errorf("%d copies:\n%s", copies, text)
+		}
+		if keys := clients[0].Keys(t.Context(), "*").Val(); len(keys) > 0 {
+			t.Errorf("keys left: %q", keys)
+		}
+	}
+}
+
 func wantText(t *testing.T, text, present, absent string) {
 	t.Helper()
 	if !strings.Contains(text, present) || strings.Contains(text, absent) {

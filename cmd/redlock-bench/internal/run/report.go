@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,14 +132,15 @@ type reportCheck struct {
 	LeaksUntested bool `json:"leaks_untested,omitempty"` // a leaked lock could have vanished before the scan
 }
 
-// AllOverlaps returns how often a key had two holders, including in the competition.
-func (r report) AllOverlaps() int {
-	return r.Check.Overlaps + cmp.Or(r.Competition, &reportCompetition{}).Overlaps
-}
-
-// AllFenceFaults returns the number of wrong fencing tokens, including in the competition.
-func (r report) AllFenceFaults() int {
-	return r.Check.FenceFaults + cmp.Or(r.Competition, &reportCompetition{}).FenceFaults
+// Total returns r.Check with the competition's violations added to its counts.
+func (r report) Total() reportCheck {
+	c := r.Check
+	if more := r.Competition; more != nil {
+		c.Overlaps += more.Overlaps
+		c.FenceFaults += more.FenceFaults
+		c.Left += more.Left
+	}
+	return c
 }
 
 // report returns a new report with the heading, settings and nodes filled in.

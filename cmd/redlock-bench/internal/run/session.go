@@ -86,9 +86,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	competes := s.competeFor > 0 && completed && !rec.holds.Empty()
 	if competes {
 		found = c.Inspect(after, prefix) // first, or a leaked lock could expire unseen
-		l := s.competition(r.Phases)
-		closing = errors.Join(closing, s.compete(ctx, on, l, &r))
-		c.AddAuxiliary(found, prefix, l.Keys(0))
+		closing = errors.Join(closing, s.compete(ctx, on, found, &r))
 		r.Interrupted = ctx.Err() != nil
 	}
 	var markersLeft []error
