@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,27 +15,31 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// expiryLag is how long a key may outlast its client's estimate. The timers of an embedded server
+// ExpiryLag is how long a key may outlast its client's estimate. The timers of an embedded server
 // fall behind on a busy machine.
-const expiryLag = 100 * time.Millisecond
+const ExpiryLag = 100 * time.Millisecond
 
-// DeleteLocks deletes the named locks and their fence counters, and returns the locks that were
-// still held by a majority. It needs no scan, which is slow on a large database. It skips the nodes
-// that did not reply according to found, and ignores errors, because the keys expire anyway.
-func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix string, locks []string) (held []string) {
-	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
-	defer cancel()
+// DeleteLocks deletes the named locks and their fence counters without a scan, which is slow on a
+// large database. It returns the locks that a majority would have kept for longer than [ExpiryLag],
+// and an error for each node that fails, unless found already has one.
+func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix string, locks []string) (held []string, failures []error) {
 	type lease struct{ lock, token string }
 	votes := map[lease]int{}
-	var mu sync.Mutex // guards votes
+	var mu sync.Mutex // guards votes and failures
 	all := cli.ListNodes(c.URLs)
 	cli.FanOut(len(all), func(i int) error {
-		if err := found[i].Err; err != nil && !errors.As(err, new(redis.Error)) {
-			return err
+		timeout := ConnectTimeout
+		if found[i].Err != nil {
+			timeout /= 6 // it may have recovered, but probably still hangs
 		}
-		tokens := c.deleteOnNode(ctx, all[i], prefix, locks)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		tokens, err := c.deleteOnNode(ctx, all[i], prefix, locks)
 		mu.Lock()
 		defer mu.Unlock()
+		if err != nil && found[i].Err == nil {
+			failures = append(failures, fmt.Errorf("keys may be left on %s until they expire: %w", all[i], err))
+		}
 		for lock, token := range tokens {
 			votes[lease{lock, token}]++
 		}
@@ -46,29 +51,33 @@ func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix str
 		}
 	}
 	slices.Sort(held)
-	return held
+	return held, failures
 }
 
 // deleteOnNode deletes locks and their counters from n, and returns the token that each lock had.
-func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, locks []string) map[string]string {
+func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, locks []string) (map[string]string, error) {
 	d, err := c.NewMasterClient(ctx, n, prefix)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer d.Close()
 	pipe := d.Pipeline()
+	var keys []string
 	values, ttls := make([]*redis.StringCmd, len(locks)), make([]*redis.DurationCmd, len(locks))
 	for i, lock := range locks {
 		key := n.Shard.AddTag(prefix, prefix+lock)
 		values[i], ttls[i] = pipe.Get(ctx, key), pipe.PTTL(ctx, key)
-		pipe.Del(ctx, key, n.Shard.AddTag(prefix, keyname.Counter(prefix+lock)))
+		keys = append(keys, key, n.Shard.AddTag(prefix, keyname.Counter(prefix+lock)))
 	}
-	pipe.Exec(ctx) // each command has its own error
+	deleted := pipe.Del(ctx, keys...)
+	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
+		return nil, err
+	}
 	tokens := map[string]string{}
 	for i, lock := range locks {
-		if values[i].Err() == nil && ttls[i].Val() > expiryLag {
+		if values[i].Err() == nil && ttls[i].Val() > ExpiryLag {
 			tokens[lock] = values[i].Val()
 		}
 	}
-	return tokens
+	return tokens, deleted.Err()
 }

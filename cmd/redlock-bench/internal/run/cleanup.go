@@ -54,6 +54,15 @@ func (s settings) awaitCleanup(ctx context.Context, on testbed, limit, overdue t
 	}
 }
 
+// inspectAndTidy returns the state of the nodes, and deletes the keys that outlive their locks.
+func (on testbed) inspectAndTidy(ctx context.Context) []cluster.NodeState {
+	found := on.Inspect(ctx, on.prefix)
+	ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
+	defer cancel()
+	on.DeleteAuxiliary(ctx, found)
+	return found
+}
+
 // couldSeeLeak reports whether found would show the last lease of some phase, had it not been
 // released. That lease was on a majority, of which one node must have been scanned before the lease
 // expired, with no fault in between.

@@ -27,10 +27,12 @@ type reportCompetition struct {
 	Overlaps    int `json:"overlaps"`
 	FenceFaults int `json:"fence_faults"`
 	Left        int `json:"left"` // locks that a majority still had after Close
+
+	NotCleaned []string `json:"not_cleaned,omitempty"` // errors from deleting the keys
 }
 
-// competition returns the workload of the competition that follows phases.
-func (s settings) competition(phases []reportPhase) load.Config {
+// competition returns the workload of the competition, for nodes that reply within roundTrip.
+func (s settings) competition(roundTrip time.Duration) load.Config {
 	l := load.Config{
 		Workers: min(max(s.workers, 2), competitionWorkers), Seed: s.seed + 2, FirstID: s.workers,
 		Try: true, Hold: competitionHold, Backoff: time.Millisecond,
@@ -45,10 +47,7 @@ func (s settings) competition(phases []reportPhase) load.Config {
 	if l.Hold > competitionHold {
 		keys = 1
 	}
-	if release := phases[len(phases)-1].Took["release"]; release != nil {
-		roundTrip := time.Duration(release.P50) * time.Microsecond
-		l.Hold = max(l.Hold, 2*roundTrip)
-	}
+	l.Hold = max(l.Hold, 2*roundTrip)
 	l.Hold = min(l.Hold, s.ttl/2)
 
 	names := load.NumberedKeys("clients:", keys)
@@ -60,7 +59,14 @@ func (s settings) competition(phases []reportPhase) load.Config {
 // the state of the nodes. Only a violation fails the check: the lockers may be unable to connect, or
 // find the nodes in quarantine. The error is from opening or closing them.
 func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeState, r *report) error {
-	l := s.competition(r.Phases)
+	var roundTrip time.Duration
+	if release := r.Phases[len(r.Phases)-1].Took["release"]; release != nil {
+		roundTrip = time.Duration(release.P50) * time.Microsecond
+	}
+	if roundTrip > s.competeFor/4 || ctx.Err() != nil {
+		return nil // no locker would connect and acquire in time
+	}
+	l := s.competition(roundTrip)
 	for range min(l.Workers, competitionLockers) {
 		locker, err := s.open(on.URLs, s.config(on.Cluster, on.prefix))
 		if err != nil {
@@ -72,11 +78,14 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	pool.Sleep(s.competeFor)
 	pool.Stop(load.StopTimeout)
 	err := load.CloseAll(ctx, l.Lockers)
-	held := on.DeleteLocks(context.WithoutCancel(ctx), found, on.prefix, l.Keys(0))
+	held, failures := on.DeleteLocks(context.WithoutCancel(ctx), found, on.prefix, l.Keys(0))
 
 	v := pool.History().Judge()
 	r.Competition = &reportCompetition{Clients: countRivals(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
 	r.Check.Faults = append(r.Check.Faults, v.Faults()...)
+	for _, err := range failures {
+		r.Competition.NotCleaned = append(r.Competition.NotCleaned, err.Error())
+	}
 	if err != nil {
 		return err // Close has admitted that keys may be left
 	}

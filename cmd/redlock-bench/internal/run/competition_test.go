@@ -126,6 +126,24 @@ func TestCompetitorsLeakFailsTheRunOnlyOnMajority(t *testing.T) {
 	}
 }
 
+func TestCompetitionNamesNodeThatItCannotClean(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	s, text := testSession(t, strings.Join(urls, ","), "-fenced", "-durable")
+	opened := 0
+	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
+		opened++
+		if opened == 2 {
+			if n := clients[1].DBSize(t.Context()).Val(); n > 0 {
+				t.Errorf("%d keys of the phases remain, whose deletion a node could now block", n)
+			}
+			clients[0].ConfigSet(t.Context(), "maxclients", "1")
+		}
+		return patientLocker(urls, cfg)
+	}
+	runCompetition(t, s)
+	wantText(t, text.String(), "cleanup failed: keys may be left on "+urls[0], "FAILED")
+}
+
 func wantText(t *testing.T, text, present, absent string) {
 	t.Helper()
 	if !strings.Contains(text, present) || strings.Contains(text, absent) {
@@ -151,7 +169,6 @@ func TestLoneCompetitorLeavesExclusionUntested(t *testing.T) {
 
 func TestLeakThatExpiresDuringCompetitionFailsTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:1")
-	s.competeFor = time.Millisecond
 	opened := 0
 	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		client := nodes.Client(strings.TrimPrefix(urls[0], "redis://"))
@@ -164,15 +181,15 @@ func TestLeakThatExpiresDuringCompetitionFailsTheRun(t *testing.T) {
 		}
 		return patientLocker(urls, cfg)
 	}
-	if r, err := s.run(t.Context()); err != nil || r.Check.Left != 1 || opened == 1 {
-		t.Errorf("error %v after opening %d lockers:\n%s", err, opened, text)
+	if r := runCompetition(t, s); r.Check.Left != 1 || opened == 1 {
+		t.Errorf("want one leak after opening %d lockers:\n%s", opened, text)
 	}
 }
 
 func TestCompetitorsMeetWithinWorkersAndRate(t *testing.T) {
 	for _, test := range []struct{ workers, rate, wantWorkers int }{{1, 1, 2}, {2, 100, 2}, {5, 10, 5}, {64, 1, 12}, {64, 1000, 12}} {
 		bubble.Test(t, func(t *testing.T) {
-			l := settings{workers: test.workers, rate: test.rate, ttl: 10 * time.Second}.competition(make([]reportPhase, 2))
+			l := settings{workers: test.workers, rate: test.rate, ttl: 10 * time.Second}.competition(0)
 			all := &peertest.FakeLocker{}
 			l.Lockers = []peer.Locker{all, all}
 			pool := l.Start(t.Context(), time.Now().Add(-time.Second))

@@ -85,7 +85,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	completed := err == nil && ctx.Err() == nil && r.Stopped == ""
 	competes := s.competeFor > 0 && completed && !rec.holds.Empty()
 	if competes {
-		found = c.Inspect(after, prefix) // first, or a leaked lock could expire unseen
+		found = on.inspectAndTidy(after) // first, or a leaked lock could expire unseen
 		closing = errors.Join(closing, s.compete(ctx, on, found, &r))
 		r.Interrupted = ctx.Err() != nil
 	}
@@ -97,17 +97,16 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
 	if !competes {
-		found = c.Inspect(after, prefix)
+		found = on.inspectAndTidy(after)
 	}
-	after, cancel := context.WithTimeout(after, cli.CloseTimeout)
-	defer cancel()
-	c.DeleteAuxiliary(after, found)
 	verdict, err := rec.judge()
 	if err != nil {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
 	r.judge(verdict, found, closing)
-	r.Check.LeaksUntested = r.Check.Left == 0 && !rec.couldSeeLeak(found, r.Faults)
+	tooBrief := competes && s.ttl < 2*cluster.ExpiryLag // for DeleteLocks to see a competitor's leak
+	blind := tooBrief || !rec.couldSeeLeak(found, r.Faults)
+	r.Check.LeaksUntested = blind && r.Total().Left == 0
 	for _, err := range markersLeft {
 		r.Check.MarkersLeft = append(r.Check.MarkersLeft, err.Error())
 	}
