@@ -47,6 +47,8 @@ type Binding struct {
 	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
 	OneSlot   bool   // Config.KeyPrefix has a hash tag
 	Mode      lockmode.Mode
+
+	AllowUnidentified bool
 }
 
 // Bind returns a node that reaches the same server as n, for the Locker that b
@@ -66,6 +68,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
 	bound.keys.prefix = b.KeyPrefix
 	bound.mode = b.Mode
+	bound.miniredis.enabled = b.AllowUnidentified || b.Mode == lockmode.BestEffort
 	bound.flagKey = bound.keys.tagKey(b.FlagKey)
 	if n.failsOver && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name
 		bound.name = fmt.Sprintf("%s-%d", viaSentinel, b.Index+1)

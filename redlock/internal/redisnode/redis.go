@@ -53,6 +53,7 @@ type redisNode struct {
 	contact    *redisaddr.Contact // shared with the node's copies
 	mode       lockmode.Mode      // set by Bind
 	flagKey    string             // set by Bind
+	miniredis  miniredisCheck     // set by Bind, and copied to each connection
 	keys       keyspace           // its prefix is set by Bind
 	discovery  string             // see node.Facts.Discovery
 	group                         // zero for a node that New created
@@ -147,6 +148,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	c.keys = n.keys
 	c.opened = time.Now()
 	c.socket.onReply = replyRecorder(ctx)
+	c.socket.miniredis = n.miniredis
 	c.watch = n.newHostWatch(c, &trace)
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
