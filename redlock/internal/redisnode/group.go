@@ -33,7 +33,9 @@ type group struct {
 	unsupported error  // why the node can never be used
 	loginFix    string // where the master's credentials belong, if that is not obvious
 
-	directory *directory // where findMaster looks; nil if it asks a client
+	directory  *directory   // where findMaster looks; nil if it asks a client
+	spareDials spareCalls   // nil unless the node's Dialer is that of a Sentinel client
+	lookups    *lookupQueue // nil unless a Locker uses the node
 
 	// findMaster returns the options for a connection to the current master. If it
 	// is nil, the node's own options lead there.
