@@ -243,6 +243,29 @@ func TestCloseWithCanceledContextReportsLeftoverKeys(t *testing.T) {
 	})
 }
 
+func TestReleaseSaysWhetherCloseReleasedLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		held, released := acquire(t, l, "held"), acquire(t, l, "released")
+		released.Release(t.Context())
+		var abandoned *Lease
+		l.Do(t.Context(), "abandoned", func(ctx context.Context, lease *Lease) error {
+			abandoned = lease
+			return l.Close(ctx)
+		})
+		for lease, want := range map[*Lease]bool{held: true, released: false, abandoned: false} {
+			err := lease.Release(t.Context())
+			if !errors.Is(err, ErrReleased) || errors.Is(err, ErrClosed) {
+				t.Fatalf("got %v, want only ErrReleased", err)
+			}
+			if got := strings.Contains(err.Error(), "by Locker.Close"); got != want {
+				t.Errorf("%q names Close: %v, want %v", err, got, want)
+			}
+		}
+	})
+}
+
 func TestCloseWaitsForFunction(t *testing.T) {
 	_, nodes := startServers(t, 3)
 	other := newServerLocker(t, nodes, realServerConfig())

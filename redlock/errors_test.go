@@ -442,7 +442,7 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 // side writes first.
 func TestRejectedConnectionReportsServerError(t *testing.T) {
 	for text, remedy := range map[string]string{
-		"ERR max number of clients reached": "CONFIG SET maxclients",
+		"ERR max number of clients reached": "CONFIG SET maxclients, or close unused connections (see CLIENT LIST); each Locker keeps its connections until Close",
 		"DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user.": "protected-mode no",
 	} {
 		for _, late := range []time.Duration{0, time.Millisecond} {

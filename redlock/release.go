@@ -17,7 +17,7 @@ import (
 //   - [ErrLost] if the lock was lost before the call.
 //   - [ErrNoQuorum] if too few nodes replied. The key is deleted later or expires, and
 //     the work need not be repeated.
-//   - [ErrReleased] if the lease was already released.
+//   - [ErrReleased] if the lease was already released, as by [Locker.Close].
 func (l *Lease) Release(ctx context.Context) error {
 	return l.release(ctx, ErrReleased)
 }
@@ -64,7 +64,7 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	case l == nil:
 		return errNoLease
 	case !p.first: // the first release may have been Close's, so tell this caller of any loss
-		return l.opError("release", p.start, nil, joinErrors(ErrReleased, p.lost))
+		return l.opError("release", p.start, nil, joinErrors(l.releasedError(), p.lost))
 	case !p.registered:
 		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
 	}
@@ -79,6 +79,18 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	}
 	l.traceRelease(callerContext(ctx), p.start, p.left, err)
 	return err
+}
+
+var errReleasedByClose = fmt.Errorf("%w by Locker.Close: keep the Locker open while its leases are in use", ErrReleased)
+
+// releasedError returns the form of ErrReleased for a lease that has been released.
+func (l *Lease) releasedError() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended == ErrClosed && !l.running { // Close does not release a function's lease
+		return errReleasedByClose
+	}
+	return ErrReleased
 }
 
 // deleteKey sends the release to the nodes and waits for the outcome. lost is

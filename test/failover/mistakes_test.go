@@ -73,7 +73,8 @@ func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 		check(fmt.Sprintf("shards of nil %T", c), shardConfig(), redlock.FromShards(c)[0], "is nil")
 	}
 	check("Ring", strictConfig(), fromClient(t, ring), "*redis.Ring", "one node for each")
-	check("other client", strictConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client")
+	check("other client", strictConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client", "client inside it", "KeyPrefix")
+	check("shards of other client", shardConfig(), redlock.FromShards(wrapper{})[0], "client inside it", "KeyPrefix")
 	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil)} {
 		check(fmt.Sprintf("nil %T", c), strictConfig(), redlock.FromClient(c), "is nil")
 	}
@@ -162,4 +163,15 @@ func TestMissingPasswordErrorNamesFix(t *testing.T) {
 	s := startServer(ctx, t)
 	must(t, connect(t, s).ConfigSet(ctx, "requirepass", secret).Err())
 	checkRefused(ctx, t, redlock.Config{}, redlock.FromClient(connect(t, s)), "NOAUTH", "configure the node's password")
+}
+
+func TestMissingPasswordErrorNamesSentinelMaster(t *testing.T) {
+	ctx := scenario(t)
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never, Password: secret})
+	words := []string{"master " + g.master(ctx, t, nil).Addr() + ": NOAUTH", "FailoverOptions.Password or the URL option password"}
+	mistakes := map[string]mistake{"URL": {fromURL(t, g.url()), words}}
+	for name, newClient := range sentinelClients {
+		mistakes[name] = mistake{fromClient(t, newClient(g.options())), words}
+	}
+	checkMistakes(ctx, t, patientConfig(), mistakes)
 }

@@ -26,7 +26,8 @@ var remedies = []struct{ says, remedy string }{
 	{"ERR invalid DB index", "use an existing database; CONFIG GET databases shows how many there are"},
 	{"ERR SELECT is not allowed in cluster mode", "use database 0"},
 	{"ERR Client names cannot contain", "use a ClientName without spaces"},
-	{"ERR max number of clients", "raise the limit with CONFIG SET maxclients, or close unused connections (see CLIENT LIST)"},
+	{"ERR max number of clients", "raise the limit with CONFIG SET maxclients, or close unused connections (see CLIENT LIST); " +
+		"each Locker keeps its connections until Close, so share one"},
 	{"DENIED", "set a password on the node or, on a trusted network only, run CONFIG SET protected-mode no"},
 	{"BUSY", BusyPasses},
 	{"LOADING", "wait until the node has loaded its data"},
@@ -66,6 +67,13 @@ func ManagedRemedy(reply Error) string {
 // BusyPasses is the suggested fix for a BUSY reply.
 const BusyPasses = "wait for the script to finish, or stop it with SCRIPT KILL or FUNCTION KILL"
 
+// A SentinelMasterError comes from the master of a Sentinel group, not from a sentinel.
+// Their passwords are configured separately.
+type SentinelMasterError struct{ Err error }
+
+func (e SentinelMasterError) Error() string { return e.Err.Error() }
+func (e SentinelMasterError) Unwrap() error { return e.Err }
+
 // named extracts the denied command from a NOPERM reply of any server version.
 var named = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`)
 
@@ -75,6 +83,9 @@ func Remedy(err error) string {
 	var reply errorReply
 	if errors.As(err, &reply) {
 		text := reason.Of(reply.Error())
+		if strings.HasPrefix(text, "NOAUTH") && errors.As(err, new(SentinelMasterError)) {
+			return "configure the master's password, in FailoverOptions.Password or the URL option password"
+		}
 		for _, r := range remedies {
 			if strings.HasPrefix(text, r.says) {
 				return r.remedy

@@ -43,10 +43,20 @@ func FromClient(c redis.UniversalClient) node.Node {
 		n = newNode(&redis.Options{})
 		n.name = fmt.Sprintf("%T", c)
 		n.unsupported = fmt.Errorf("FromClient does not support %T: pass a *redis.Client or *redis.ClusterClient; "+
-			"for independent servers, such as the shards of a Ring, create one node for each with Redis", c)
+			"for independent servers, such as the shards of a Ring, create one node for each with Redis%s", c, wrapperFix(c))
 	}
 	n.failsOver = n.discovery != ""
 	return n
+}
+
+// wrapperFix returns advice to append to the rejection of c, if c is the application's own
+// type. Unwrapping it would silently drop a prefix that it adds to keys.
+func wrapperFix(c redis.UniversalClient) string {
+	switch c.(type) {
+	case *redis.Client, *redis.Ring:
+		return ""
+	}
+	return "; for a wrapper, pass the client inside it, and move any prefix that it adds to Config.KeyPrefix"
 }
 
 // dialViaSentinels opens a socket to the master of the Sentinel client that has opts.

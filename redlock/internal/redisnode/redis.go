@@ -127,6 +127,9 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 			c.watchMembers(n.directory)
 		}
 	}
+	if n.discovery == viaSentinel && redis.IsAuthError(err) {
+		err = rediserr.SentinelMasterError{Err: err}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("master %s: %w", opts.Addr, err)
 	}
@@ -160,6 +163,9 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 		} else if _, plain := socket.(*net.TCPConn); plain {
 			err = n.contact.ExplainTLS(err, opts)
 		}
+	}
+	if opts.Addr == failoverAddr && redis.IsAuthError(err) { // the sentinels' errors come from dial
+		err = fmt.Errorf("master %v: %w", socket.RemoteAddr(), rediserr.SentinelMasterError{Err: err})
 	}
 	if !stop() {
 		if cause := context.Cause(ctx); err == nil || errors.Is(err, net.ErrClosed) { // closed by the AfterFunc above
