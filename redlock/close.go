@@ -11,12 +11,15 @@ import (
 // the Locker's goroutines and connections, except a Dialer or CredentialsProvider that
 // ignores its context. Later calls return the same result.
 //
+// Pass a new context with a timeout. If ctx is already done, as a signal's context is at
+// shutdown, Close does not wait for its releases, and most locks stay until they expire.
+//
 // A lock held by Do or a variant is released when its function returns. If ctx is done or
 // the lease runs out first, the key is left to expire and Close returns an error.
 //
 // If too few nodes reply to free a key, Close waits for it to expire, which can take
-// twice the TTL, so give ctx a deadline. The error says which nodes may still have such
-// keys, and wraps ctx's cause if ctx is done.
+// twice the TTL. The error says which nodes may still have such keys, and wraps ctx's
+// cause if ctx is done.
 func (l *Locker) Close(ctx context.Context) error {
 	if !l.beginClose() {
 		select {

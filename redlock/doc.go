@@ -7,7 +7,12 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer locker.Close(ctx)
+//	defer func() {
+//		// A canceled context would leave locks behind.
+//		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+//		defer cancel()
+//		locker.Close(ctx)
+//	}()
 //
 //	// With Strict, the first lock on new servers waits for 32 s.
 //	err = locker.WithMaxWait(time.Minute).Do(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
@@ -69,10 +74,10 @@
 // has code for common tasks. [Safety] lists the guarantees and their conditions. Above
 // all, no lock can stop a paused holder from writing late; see [Lease.Fence]. For
 // scheduled jobs and leaders, use package
-// [github.com/quorumlock/quorumlock/redlock/jobs]. [Migrating from redsync] lists the
-// equivalent calls, and explains how both libraries can share keys.
+// [github.com/quorumlock/quorumlock/redlock/jobs]. [Migrating] lists the equivalents of
+// redislock's and redsync's calls, and explains how to share keys with them.
 //
-// [Migrating from redsync]: https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md
+// [Migrating]: https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md
 // [Production]: https://github.com/quorumlock/quorumlock/blob/main/docs/production.md
 // [Operations]: https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md
 // [Recipes]: https://github.com/quorumlock/quorumlock/blob/main/docs/recipes.md

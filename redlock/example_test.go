@@ -16,7 +16,11 @@ import (
 func Example() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a canceled context would leave locks behind
+		defer cancel()
+		locker.Close(ctx)
+	}()
 
 	// Do waits up to 10 s for the lock, renews it while the function runs, and releases it.
 	err := locker.WithMaxWait(10*time.Second).Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
@@ -50,7 +54,11 @@ func ExampleDial() {
 	if err != nil {
 		log.Fatal(err) // invalid URL or setting
 	}
-	defer locker.Close(ctx)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a canceled context would leave locks behind
+		defer cancel()
+		locker.Close(ctx)
+	}()
 
 	// Audit at startup: a wrong address or password for one node would
 	// otherwise go unnoticed until more nodes fail. The report also shows how
@@ -77,7 +85,11 @@ func ExampleOpen() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer locker.Close(ctx)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a canceled context would leave locks behind
+		defer cancel()
+		locker.Close(ctx)
+	}()
 
 	err = locker.WithMaxWait(time.Second).Do(ctx, "report", func(ctx context.Context, lease *redlock.Lease) error {
 		fmt.Println("holding", lease.Key())
@@ -106,7 +118,11 @@ func ExampleFromClient() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer locker.Close(context.Background())
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a canceled context would leave locks behind
+		defer cancel()
+		locker.Close(ctx)
+	}()
 }
 
 // This example reports a wrong address or password at startup. With Strict, the timeout
@@ -128,7 +144,7 @@ func ExampleLocker_Ready() {
 func ExampleLocker_WithMaxWait() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	other, err := locker.Acquire(ctx, "report")
 	if err != nil {
@@ -161,7 +177,7 @@ func ExampleInit() {
 func ExampleConfig_name() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{Name: "orders-7f9c4"}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	lease, err := locker.Acquire(ctx, "stock:42")
 	if err != nil {
@@ -181,7 +197,7 @@ func ExampleConfig_name() {
 func ExampleLocker_TryAcquire() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	lease, err := locker.TryAcquire(ctx, "report")
 	if err != nil {
@@ -205,7 +221,7 @@ func ExampleLocker_TryAcquire() {
 func ExampleLocker_TryDo() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	generateReport := func() {
 		err := locker.TryDo(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
@@ -249,7 +265,7 @@ func ExampleTrace() {
 	}
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{Trace: trace}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	for _, key := range []string{"stock:42", "stock:7", "stock:42"} {
 		if lease, err := locker.TryAcquire(ctx, key); err == nil {
@@ -265,7 +281,7 @@ func ExampleTrace() {
 func ExampleLocker_WithTTL() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	tolerant, err := locker.WithTTL(30 * time.Second)
 	if err != nil {
@@ -286,7 +302,7 @@ func ExampleLocker_WithTTL() {
 func ExampleLocker_DoAll() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	items := []string{"stock:42", "stock:7"}
 	err := locker.DoAll(ctx, items, func(ctx context.Context, leases redlock.Leases) error {
@@ -308,7 +324,7 @@ func ExampleLocker_DoAll() {
 func ExampleLocker_DoShared() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{Fair: true}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	other, err := locker.AcquireShared(ctx, "catalog")
 	if err != nil {
@@ -335,7 +351,7 @@ func ExampleLocker_DoShared() {
 func ExampleLocker_DoSlot() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	const slots = 2
 	other, err := locker.AcquireSlot(ctx, "supplier", slots)
@@ -363,7 +379,7 @@ func ExampleLocker_DoSlot() {
 func ExampleLocker_TakeOver() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Open
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	// In the handler:
 	first, err := locker.Acquire(ctx, "order:7")

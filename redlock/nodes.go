@@ -109,9 +109,12 @@ func Redis(opts *redis.Options) Node {
 // conditions of a safe failover, see
 // https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#replicated-redis.
 //
-// The node connects as [Redis] does, without c's hooks. A Sentinel client must stay open.
-// A cluster client's NewClient is called once per address, and its ClusterSlots
-// concurrently. A lookup may outlast [Locker.Close].
+// The node connects as [Redis] does, and bypasses c's hooks and any wrapper's methods. If
+// those add a prefix to keys, set it as KeyPrefix.
+//
+// A Sentinel client must stay open. A cluster client's NewClient is called once per
+// address, and its ClusterSlots concurrently. A lookup may outlast [Locker.Close]. While
+// sentinels hang, c's own Close waits until that lookup times out.
 func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
 }

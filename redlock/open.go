@@ -15,6 +15,9 @@ import (
 // and otherwise with [FromClient]. It does not wait for Redis; see [Locker.Ready].
 // Close the Locker before the client.
 //
+// Locks bypass the client's hooks and any wrapper's methods. If those add a prefix to keys,
+// set it as KeyPrefix, or the Locker does not exclude code that locks through the client.
+//
 // A Cluster of one shard also accepts plain clients, which exclude cluster clients only if
 // the prefix has a hash tag. Adding one renames the keys, so stop all clients first.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {

@@ -39,7 +39,11 @@ func run(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	defer locker.Close(ctx)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // a canceled context would leave locks behind
+		defer cancel()
+		locker.Close(ctx)
+	}()
 
 	value := 0
 	// GET and SET stand for work that one command, such as INCR, cannot do.

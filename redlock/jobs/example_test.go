@@ -15,7 +15,7 @@ import (
 func ExampleOnce() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	for _, host := range []string{"web1", "web2"} {
 		err := jobs.Once(ctx, locker, "report", 5*time.Minute, func(ctx context.Context, _ *redlock.Lease) error {
@@ -42,7 +42,7 @@ func ExampleOnce() {
 func ExampleEnsure() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	for _, host := range []string{"web1", "web2", "web3"} {
 		err := jobs.Ensure(ctx, locker, "backup", 24*time.Hour, func(ctx context.Context, _ *redlock.Lease) error {
@@ -72,7 +72,7 @@ func ExampleStartElector() {
 	cfg := redlock.Config{TTL: 15 * time.Second, Notice: 5 * time.Second, Fenced: true}
 	ctx := context.Background()
 	locker := inMemoryLocker(cfg) // in a program, use redlock.Dial or redlock.New
-	defer locker.Close(ctx)
+	defer locker.Close(context.Background())
 
 	leaders := make(chan string)
 	start := func(host string) *jobs.Elector {
