@@ -54,7 +54,7 @@ func findFunc(text, name string) string {
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
-	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/stores.md", "examples/routers/README.md", "docs/recipes.md"} {
+	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/stores.md", "examples/routers/README.md", "docs/recipes.md", "docs/testing.md"} {
 		page += read(t, name)
 	}
 	for name, file := range map[string]string{
@@ -64,7 +64,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
-		"mount": "test/postgres/txrecipes_test.go",
+		"mount": "test/postgres/txrecipes_test.go", "newLocker": "test/interop/miniredis_test.go",
 	} {
 		recipe := findFunc(page, name)
 		if recipe == "" || !strings.Contains(read(t, file), recipe) {
@@ -110,8 +110,13 @@ func TestManualUsesOnePrefixAndMode(t *testing.T) {
 	}
 }
 
-func TestRecipesPageShowsTestedCode(t *testing.T) {
-	const page, file = "docs/recipes.md", "redlock/recipes_example_test.go"
+func TestPagesShowTestedCode(t *testing.T) {
+	checkSameCode(t, "docs/recipes.md", "redlock/recipes_example_test.go")
+	checkSameCode(t, "docs/redsync.md", "test/interop/migration_recipes_test.go")
+}
+
+// checkSameCode checks that file consists of the Go code in page.
+func checkSameCode(t *testing.T, page, file string) {
 	_, tested, _ := strings.Cut(read(t, file), "\n)\n") // after the imports
 	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(read(t, page), -1) {
 		if !strings.Contains(tested, block[1]) {

@@ -1,12 +1,20 @@
 package interop
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
+	miniserver "github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -42,5 +50,153 @@ func checkMiniredis(t *testing.T, cfg redlock.Config) {
 	server.FastForward(time.Second)
 	if _, err := locker.TryAcquire(t.Context(), "crashed"); err != nil {
 		t.Errorf("TryAcquire after expiry: %v", err)
+	}
+}
+
+// newLocker is the recipe in docs/testing.md.
+func newLocker(t *testing.T, server *miniredis.Miniredis) *redlock.Locker {
+	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second) // t.Context is already canceled
+		defer cancel()
+		locker.Close(ctx)
+		client.Close()
+	})
+	return locker
+}
+
+func TestSecondLockerAcquiresAfterFastForward(t *testing.T) {
+	server := miniredis.RunT(t)
+	first, second := newLocker(t, server), newLocker(t, server)
+	acquire(t, first, "k")
+	server.FastForward(ttl)
+	_, err := first.TryAcquire(t.Context(), "k")
+	wantError(t, err, redlock.ErrHeld)
+	acquire(t, second, "k")
+}
+
+// forEachClient runs test for each kind of client and mode that can use plain miniredis.
+// open returns a new Locker on a server.
+func forEachClient(t *testing.T, test func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker)) {
+	for name, c := range map[string]struct {
+		cluster bool
+		cfg     redlock.Config
+	}{
+		"plain":             {false, redlock.Config{BestEffort: true}},
+		"AllowUnidentified": {false, redlock.Config{AllowUnidentified: true}},
+		"shards":            {true, redlock.Config{BestEffort: true}},
+		"one slot":          {true, redlock.Config{BestEffort: true, KeyPrefix: "{lock}:"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			test(t, func(server *miniredis.Miniredis) *redlock.Locker {
+				client := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: []string{server.Addr()}, IsClusterMode: c.cluster})
+				t.Cleanup(func() { client.Close() })
+				nodes := []redlock.Node{redlock.FromClient(client)}
+				if name == "shards" {
+					nodes = redlock.FromShards(client)
+				}
+				locker, err := redlock.New(nodes, c.cfg)
+				must(t, err)
+				closeAtEnd(t, locker)
+				return locker
+			})
+		})
+	}
+}
+
+// The server starts to close just before it runs a command. A failure is a panic in miniredis.
+func TestMiniredisClosesUnderLocker(t *testing.T) {
+	forEachClient(t, func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker) {
+		for _, command := range []string{"INFO", "CLUSTER"} {
+			server := miniredis.RunT(t)
+			closeServer := sync.OnceFunc(server.Close)
+			reached, cancel := context.WithCancel(t.Context())
+			server.Server().SetPreHook(func(_ *miniserver.Peer, name string, _ ...string) bool {
+				if name != command && name != "SET" { // a plain client never sends CLUSTER
+					return false
+				}
+				go closeServer()
+				poll.BecomesTrue(func() bool {
+					server.Lock()
+					defer server.Unlock()
+					return server.Server() == nil
+				})
+				cancel()
+				return false
+			})
+			locker := open(server)
+			_, err := locker.WithMaxWait(time.Minute).Acquire(reached, "k")
+			if reached.Err() == nil {
+				t.Fatalf("the server did not close: %v", err)
+			}
+			locker.Close(reached)
+			closeServer() // waits for the command
+		}
+	})
+}
+
+// The hook fails one command, as a brief SetError would.
+func TestLockingOnMiniredisResumesAfterFailedHandshake(t *testing.T) {
+	forEachClient(t, func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker) {
+		for _, reply := range []string{"ERR injected", "LOADING injected"} {
+			for _, command := range []string{"HELLO", "CLIENT", "INFO", "MULTI", "CLUSTER", "DISCARD"} {
+				for _, failing := range []int32{1, 2} { // a lookup precedes a cluster client's connection
+					server := miniredis.RunT(t)
+					var calls atomic.Int32
+					server.Server().SetPreHook(func(peer *miniserver.Peer, name string, _ ...string) bool {
+						if name != command || calls.Add(1) != failing {
+							return false
+						}
+						peer.WriteError(reply)
+						return true
+					})
+					must(t, acquire(t, open(server), "k").Release(t.Context()))
+				}
+			}
+		}
+	})
+}
+
+func TestMiniredisHookAnswersInfo(t *testing.T) {
+	for _, lenient := range []bool{false, true} {
+		server := miniredis.RunT(t)
+		server.Server().SetPreHook(func(peer *miniserver.Peer, name string, sections ...string) bool {
+			switch {
+			case name == "INFO" && len(sections) == 0:
+				peer.WriteBulk("run_id:" + strings.Repeat("a", 40) + "\r\nrole:master\r\nuptime_in_seconds:1\r\n")
+			case name == "INFO" && lenient:
+				peer.WriteBulk("role:master\r\n")
+			default:
+				return false
+			}
+			return true
+		})
+		locker, err := redlock.Dial([]string{server.Addr()}, redlock.Config{AllowUnidentified: lenient, MaxTTL: time.Hour})
+		must(t, err)
+		closeAtEnd(t, locker)
+		poll.Until(t, "the hook's uptime causes a quarantine", func() bool {
+			_, err := locker.TryAcquire(t.Context(), "k")
+			wantError(t, err, redlock.ErrNoQuorum)
+			return strings.Contains(err.Error(), "quarantine")
+		})
+	}
+}
+
+func TestMiniredisHookAnswersClusterSlots(t *testing.T) {
+	seed, master := miniredis.RunT(t), miniredis.RunT(t)
+	slots := fmt.Sprintf("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n+%s\r\n:%s\r\n", master.Host(), master.Port())
+	seed.Server().SetPreHook(func(peer *miniserver.Peer, name string, _ ...string) bool {
+		if name == "CLUSTER" {
+			peer.WriteRaw(slots)
+		}
+		return name == "CLUSTER"
+	})
+	acquire(t, newLocks(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed.Addr()}})).Locker, "k")
+	if keys := seed.Keys(); len(keys) > 0 {
+		t.Errorf("the seed has the keys %q, want them on the master that its hook names", keys)
 	}
 }

@@ -54,11 +54,7 @@ func dial(t *testing.T, urls []string, cfg redlock.Config) *redlock.Locker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		locker.Close(ctx)
-	})
+	closeAtEnd(t, locker)
 	return locker
 }
 

@@ -1,0 +1,186 @@
+package interop
+
+// These tests follow the advice in docs/redsync.md.
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/bsm/redislock"
+	"github.com/go-redsync/redsync/v4"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+const oldTTL = 5 * time.Minute // above the default MaxTTL
+
+// A peerLock tries once to take another library's lock for oldTTL.
+type peerLock = func(context.Context) (unlock func(), err error)
+
+// forEachPeer runs test with each library's lock on key.
+func forEachPeer(t *testing.T, client redis.UniversalClient, key string, test func(*testing.T, peerLock)) {
+	for name, options := range map[string]*redislock.Options{"redislock": nil, "redislock with metadata": {Metadata: "host 1"}} {
+		t.Run(name, func(t *testing.T) {
+			test(t, func(ctx context.Context) (func(), error) {
+				lock, err := redislock.Obtain(ctx, client, key, oldTTL, options)
+				return func() { must(t, lock.Release(t.Context())) }, err
+			})
+		})
+	}
+	t.Run("redsync", func(t *testing.T) {
+		test(t, func(ctx context.Context) (func(), error) {
+			m := redsync.New(goredis.NewPool(client)).NewMutex(key, redsync.WithExpiry(oldTTL))
+			unlock := func() {
+				_, err := m.Unlock()
+				must(t, err)
+			}
+			return unlock, m.TryLockContext(ctx)
+		})
+	})
+}
+
+func wantPeerExcluded(t *testing.T, lockOld peerLock) {
+	t.Helper()
+	_, err := lockOld(t.Context())
+	if !errors.Is(err, redislock.ErrNotObtained) && !errors.As(err, new(*redsync.ErrTaken)) {
+		t.Fatalf("the other library got %v, want its error for a held lock", err)
+	}
+}
+
+// wantMutualExclusion checks that lockOld and the key "k" of locks are the same lock.
+func wantMutualExclusion(t *testing.T, locks Locks, lockOld peerLock) {
+	t.Helper()
+	unlockOld, err := lockOld(t.Context())
+	must(t, err)
+	_, err = locks.Lock(t.Context(), "k", ttl)
+	wantError(t, err, redlock.ErrHeld)
+	unlockOld()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	unlock, err := locks.Lock(ctx, "k", ttl)
+	cancel()
+	must(t, err)
+	wantPeerExcluded(t, lockOld)
+	must(t, unlock())
+	wantError(t, unlock(), redlock.ErrReleased)
+}
+
+// startServer returns a client and the URL of database 3 on a new server.
+func startServer(t *testing.T) (*redis.Client, string) {
+	url := startNodes(t, 1)[0] + "/3"
+	options, err := redis.ParseURL(url)
+	must(t, err)
+	client := redis.NewClient(options)
+	t.Cleanup(func() { client.Close() })
+	return client, url
+}
+
+// newLocks returns the wrapper on client, and closes both when the test ends.
+func newLocks(t *testing.T, client redis.UniversalClient) Locks {
+	t.Cleanup(func() { client.Close() })
+	locks, err := NewLocks(client)
+	must(t, err)
+	closeAtEnd(t, locks.Locker)
+	return locks
+}
+
+func TestWrapperExcludesPeers(t *testing.T) {
+	client, _ := startServer(t)
+	locks := newLocks(t, client)
+	forEachPeer(t, client, "k", func(t *testing.T, lockOld peerLock) { wantMutualExclusion(t, locks, lockOld) })
+}
+
+func TestDialWithDatabaseAndPrefixExcludesPeers(t *testing.T) {
+	client, url := startServer(t)
+	locks := Locks{dial(t, []string{url}, redlock.Config{KeyPrefix: "app:", Fenced: true})}
+	forEachPeer(t, client, "app:k", func(t *testing.T, lockOld peerLock) { wantMutualExclusion(t, locks, lockOld) })
+}
+
+func TestWrapperKeepsLongTTL(t *testing.T) {
+	client, _ := startServer(t)
+	_, err := newLocks(t, client).Lock(t.Context(), "k", time.Hour)
+	must(t, err)
+	if left := client.PTTL(t.Context(), "k").Val(); left < time.Hour/2 {
+		t.Errorf("the key expires in %v, want about an hour", left)
+	}
+}
+
+func TestOnlyInspectNoticesDeletedKey(t *testing.T) {
+	client, _ := startServer(t)
+	locker := newLocks(t, client).Locker
+	lease := acquire(t, locker, "k")
+	for _, want := range []bool{true, false} {
+		state, err := locker.Inspect(t.Context(), "k")
+		must(t, err)
+		if got := state.Holder == lease.Token().Digest(); got != want {
+			t.Errorf("Inspect names the lease: %v, want %v", got, want)
+		}
+		must(t, lease.Context().Err())
+		must(t, client.Del(t.Context(), "k").Err())
+	}
+}
+
+func TestDebounceOutlastsCloseOnlyWithHandOver(t *testing.T) {
+	client, _ := startServer(t)
+	locker := newLocks(t, client).Locker
+	acquire(t, locker, "left")
+	_, err := acquire(t, locker, "handed over").HandOver()
+	must(t, err)
+	_, err = locker.TryAcquire(t.Context(), "handed over")
+	wantError(t, err, redlock.ErrHeld)
+	must(t, locker.Close(t.Context()))
+	if keys := client.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "handed over" {
+		t.Errorf("got keys %q, want only the one that was handed over", keys)
+	}
+}
+
+func doNothing(context.Context, *redlock.Lease) error { return nil }
+
+func TestBothLocksOnOneServerBlockEachOther(t *testing.T) {
+	client, _ := startServer(t)
+	locker := newLocks(t, client).Locker.WithMaxWait(0)
+	forEachPeer(t, client, "k", func(t *testing.T, lockOld peerLock) {
+		wantError(t, doWithBoth(t.Context(), lockOld, oldTTL, locker, "k", doNothing), redlock.ErrHeld)
+	})
+}
+
+func TestMigrationOnCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	redisproc.Require(t)
+	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
+	must(t, err)
+	t.Cleanup(func() { cluster.Close() })
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
+	between, final := newLocks(t, client).Locker, newLocks(t, client)
+
+	forEachPeer(t, client, "k", func(t *testing.T, lockOld peerLock) {
+		// Without the version in between, there are two holders.
+		unlockOld, err := lockOld(t.Context())
+		must(t, err)
+		must(t, acquire(t, final.Locker, "k").Release(t.Context()))
+		unlockOld()
+
+		must(t, doWithBoth(t.Context(), lockOld, oldTTL, between, "k", func(ctx context.Context, _ *redlock.Lease) error {
+			wantPeerExcluded(t, lockOld)
+			_, err := final.Lock(t.Context(), "k", ttl)
+			wantError(t, err, redlock.ErrHeld)
+			expiry := time.Now().Add(client.PTTL(ctx, "k").Val())
+			if deadline, ok := ctx.Deadline(); !ok || deadline.After(expiry) {
+				t.Errorf("the work's deadline is %v, but the old lock expires at %v", deadline, expiry)
+			}
+			return nil
+		}))
+	})
+
+	tagged, err := redlock.Open(client, redlock.Config{BestEffort: true, KeyPrefix: "{app}:"})
+	must(t, err)
+	closeAtEnd(t, tagged)
+	forEachPeer(t, client, "{app}:k", func(t *testing.T, lockOld peerLock) { wantMutualExclusion(t, Locks{tagged}, lockOld) })
+}
