@@ -95,7 +95,6 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	c.renewals = pool{group: &c.group, limit: maxRenewals}
 	nodeTimeout, _ := cfg.nodeTimeout(cfg.TTL) // validated above
 	for _, n := range nodes {
-		redisnode.EndLookupsAfter(n, c.closed)
 		c.audited = append(c.audited, redisnode.ForAudits(n, cfg.Fenced))
 	}
 	c.nodes = round.NewNodes(nodes, round.Config{

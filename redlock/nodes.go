@@ -114,7 +114,7 @@ func Redis(opts *redis.Options) Node {
 //
 // A Sentinel client must stay open. A cluster client's NewClient is called once per
 // address, and its ClusterSlots concurrently. A lookup may outlast [Locker.Close]. While
-// sentinels hang, c's own Close waits until that lookup times out.
+// all sentinels hang, c's own Close can wait about a minute for such lookups.
 func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
 }

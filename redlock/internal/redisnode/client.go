@@ -31,7 +31,7 @@ func FromClient(c redis.UniversalClient) node.Node {
 	case interface{ Options() *redis.Options }:
 		n = newNode(c.Options())
 		if n.discovery == viaSentinel {
-			n.spareDials = newSpareCalls(c.Options().PoolSize, c.Options().MaxActiveConns)
+			n.opts.Dialer = sentinelDialer(c.Options())
 		}
 	case clusterClient:
 		if c.Options().ClusterSlots != nil {
@@ -59,18 +59,24 @@ func wrapperFix(c redis.UniversalClient) string {
 	return "; for a wrapper, pass the client inside it, and move any prefix that it adds to Config.KeyPrefix"
 }
 
-// dialViaSentinels opens a socket to the master of the Sentinel client that has opts.
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// sentinelDialer returns a dialer for the master of the Sentinel client that has opts.
 // go-redis reveals neither the sentinels nor the master's name, so only the client's
 // Dialer can ask them.
-func (n *redisNode) dialViaSentinels(ctx context.Context, opts *redis.Options) (net.Conn, error) {
-	// Once a call connects, it has the sentinels' answer, and more calls would only burden
-	// a slow master. Despite its name, httptrace reports on every net.Dialer.
-	ctx, stopHedging := context.WithCancel(ctx)
-	defer stopHedging()
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { stopHedging() }})
-	dial := func(ctx context.Context) (net.Conn, error) { return opts.Dialer(ctx, opts.Network, opts.Addr) }
-	conn, err := hedge(ctx, n.spareDials, queued(n.lookups, dial), func(late net.Conn) { late.Close() })
-	return conn, explainClientError(err)
+func sentinelDialer(opts *redis.Options) dialFunc {
+	dial, spare := opts.Dialer, newSpareCalls(opts.PoolSize, opts.MaxActiveConns)
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		// Once a call connects, it has the sentinels' answer, and more calls would only burden
+		// a slow master. Despite its name, httptrace reports on every net.Dialer.
+		ctx, stopHedging := context.WithCancel(ctx)
+		defer stopHedging()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { stopHedging() }})
+		conn, err := hedge(ctx, spare,
+			func(ctx context.Context) (net.Conn, error) { return dial(ctx, network, addr) },
+			func(late net.Conn) { late.Close() })
+		return conn, explainClientError(err)
+	}
 }
 
 // explainClientError adds the fix, if it is known, to an error from the user's

@@ -33,9 +33,7 @@ type group struct {
 	unsupported error  // why the node can never be used
 	loginFix    string // where the master's credentials belong, if that is not obvious
 
-	directory  *directory   // where findMaster looks; nil if it asks a client
-	spareDials spareCalls   // nil unless the node's Dialer is that of a Sentinel client
-	lookups    *lookupQueue // nil unless a Locker uses the node
+	directory *directory // where findMaster looks; nil if it asks a client
 
 	// findMaster returns the options for a connection to the current master. If it
 	// is nil, the node's own options lead there.

@@ -34,6 +34,9 @@ func newSpareCalls(poolSize, maxActiveConns int) spareCalls {
 // The calls do not end with ctx. go-redis abandons an unresponsive sentinel only if its
 // own timeouts expire first, and would otherwise ask the same one forever. Connect still
 // returns on time.
+//
+// Nor do they end with the Locker. A canceled call makes go-redis close even a healthy
+// sentinel's connection, so the application would miss the next failover and lose writes.
 func hedge[T any](ctx context.Context, spare spareCalls, ask func(context.Context) (T, error), discard func(T)) (T, error) {
 	type result struct {
 		value T

@@ -185,9 +185,6 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 func (n *redisNode) dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.opts.DialTimeout) // a dialer divides this time among the host's addresses
 	defer cancel()
-	if n.spareDials != nil {
-		return n.dialViaSentinels(ctx, o)
-	}
 	if o.Dialer != nil {
 		return o.Dialer(ctx, o.Network, o.Addr)
 	}

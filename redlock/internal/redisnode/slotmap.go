@@ -42,7 +42,7 @@ func (m *slotMap) findMaster(ctx context.Context, n *redisNode, _ time.Duration)
 	key := n.keys.slotKey()
 	loaded := make(chan error, 1)
 	go func() {
-		_, err := hedge(ctx, m.spare, queued(n.lookups, m.load), func(struct{}) {})
+		_, err := hedge(ctx, m.spare, m.load, func(struct{}) {})
 		loaded <- err
 	}()
 	var err error
