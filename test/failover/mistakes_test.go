@@ -168,7 +168,7 @@ func TestMissingPasswordErrorNamesFix(t *testing.T) {
 func TestMissingPasswordErrorNamesSentinelMaster(t *testing.T) {
 	ctx := scenario(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never, Password: secret})
-	words := []string{"master " + g.master(ctx, t, nil).Addr() + ": NOAUTH", "FailoverOptions.Password or the URL option password"}
+	words := []string{"master " + g.master(ctx, t, nil).Addr() + ": NOAUTH", "configure the master's password"}
 	mistakes := map[string]mistake{"URL": {fromURL(t, g.url()), words}}
 	for name, newClient := range sentinelClients {
 		mistakes[name] = mistake{fromClient(t, newClient(g.options())), words}

@@ -108,34 +108,51 @@ func forEachClient(t *testing.T, test func(t *testing.T, open func(*miniredis.Mi
 	}
 }
 
-// The server starts to close just before it runs a command. A failure is a panic in miniredis.
+// The server starts to close just before it runs INFO. A failure is a panic in miniredis.
 func TestMiniredisClosesUnderLocker(t *testing.T) {
 	forEachClient(t, func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker) {
-		for _, command := range []string{"INFO", "CLUSTER"} {
-			server := miniredis.RunT(t)
-			closeServer := sync.OnceFunc(server.Close)
-			reached, cancel := context.WithCancel(t.Context())
-			server.Server().SetPreHook(func(_ *miniserver.Peer, name string, _ ...string) bool {
-				if name != command && name != "SET" { // a plain client never sends CLUSTER
-					return false
-				}
-				go closeServer()
-				poll.BecomesTrue(func() bool {
-					server.Lock()
-					defer server.Unlock()
-					return server.Server() == nil
-				})
-				cancel()
+		server := miniredis.RunT(t)
+		closeServer := sync.OnceFunc(server.Close)
+		reached, cancel := context.WithCancel(t.Context())
+		server.Server().SetPreHook(func(_ *miniserver.Peer, name string, _ ...string) bool {
+			if name != "INFO" {
 				return false
-			})
-			locker := open(server)
-			_, err := locker.WithMaxWait(time.Minute).Acquire(reached, "k")
-			if reached.Err() == nil {
-				t.Fatalf("the server did not close: %v", err)
 			}
-			locker.Close(reached)
-			closeServer() // waits for the command
+			go closeServer()
+			poll.BecomesTrue(func() bool {
+				server.Lock()
+				defer server.Unlock()
+				return server.Server() == nil
+			})
+			cancel()
+			return false
+		})
+		locker := open(server)
+		_, err := locker.WithMaxWait(time.Minute).Acquire(reached, "k")
+		if reached.Err() == nil {
+			t.Fatalf("the server did not close: %v", err)
 		}
+		locker.Close(reached)
+		closeServer() // waits for the command
+	})
+}
+
+// A lookup must neither let miniredis run CLUSTER SLOTS, nor need more than that would report.
+func TestLookupOnMiniredisOnlyQueuesClusterSlots(t *testing.T) {
+	forEachClient(t, func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker) {
+		server := miniredis.RunT(t)
+		var latest sync.Map // the command of each connection
+		server.Server().SetPreHook(func(peer *miniserver.Peer, name string, _ ...string) bool {
+			previous, _ := latest.Swap(peer, name)
+			if name == "CLUSTER" && previous != "MULTI" {
+				t.Errorf("CLUSTER follows %s, want MULTI", previous)
+			}
+			if name == "INFO" { // of a server that is not in cluster mode
+				peer.WriteBulk("run_id:abc\r\nrole:master\r\nuptime_in_seconds:9999\r\n")
+			}
+			return name == "INFO"
+		})
+		acquire(t, open(server), "k")
 	})
 }
 
@@ -189,12 +206,14 @@ func TestMiniredisHookAnswersInfo(t *testing.T) {
 func TestMiniredisHookAnswersClusterSlots(t *testing.T) {
 	seed, master := miniredis.RunT(t), miniredis.RunT(t)
 	slots := fmt.Sprintf("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n+%s\r\n:%s\r\n", master.Host(), master.Port())
-	seed.Server().SetPreHook(func(peer *miniserver.Peer, name string, _ ...string) bool {
+	hook := func(peer *miniserver.Peer, name string, _ ...string) bool {
 		if name == "CLUSTER" {
 			peer.WriteRaw(slots)
 		}
 		return name == "CLUSTER"
-	})
+	}
+	seed.Server().SetPreHook(hook)
+	master.Server().SetPreHook(hook)
 	acquire(t, newLocks(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed.Addr()}})).Locker, "k")
 	if keys := seed.Keys(); len(keys) > 0 {
 		t.Errorf("the seed has the keys %q, want them on the master that its hook names", keys)

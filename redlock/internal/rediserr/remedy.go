@@ -84,7 +84,7 @@ func Remedy(err error) string {
 	if errors.As(err, &reply) {
 		text := reason.Of(reply.Error())
 		if strings.HasPrefix(text, "NOAUTH") && errors.As(err, new(SentinelMasterError)) {
-			return "configure the master's password, in FailoverOptions.Password or the URL option password"
+			return "configure the master's password, in the client's Password or a Sentinel URL's option password"
 		}
 		for _, r := range remedies {
 			if strings.HasPrefix(text, r.says) {
