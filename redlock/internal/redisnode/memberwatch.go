@@ -28,6 +28,7 @@ type memberWatch struct {
 // watchMembers makes c keep d's members current once it carries locks.
 func (c *redisConn) watchMembers(d *directory) {
 	w := &memberWatch{directory: d, server: newNode(c.opts), locking: c}
+	w.server.miniredis.enabled = c.socket.miniredis.enabled
 	c.background.add(func(ctx context.Context) { w.run(ctx, memberInterval) })
 }
 
