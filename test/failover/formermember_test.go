@@ -78,16 +78,21 @@ func checkListed(ctx context.Context, member *redis.Client, s *redisproc.Server)
 	return nil
 }
 
+// waitUntilListed waits until every member's slot map contains s, so that a lookup learns its node ID.
+func (c cluster) waitUntilListed(ctx context.Context, t *testing.T, s *redisproc.Server) {
+	for _, member := range c.Members() {
+		admin := connect(t, member)
+		poll.NoError(ctx, t, func() error { return checkListed(ctx, admin, s) })
+	}
+}
+
 func TestFormerMemberDoesNotLeadToAnotherCluster(t *testing.T) {
 	for _, reset := range []string{"hard", "soft"} {
 		t.Run(reset+" reset", func(t *testing.T) {
 			ctx := scenario(t)
 			ours, theirs := startTwoClusters(ctx, t, redisproc.ClusterOptions{})
 			former, others := ours.Members()[5], ours.Members()[:5]
-			for _, s := range ours.Members() {
-				admin := connect(t, s)
-				poll.NoError(ctx, t, func() error { return checkListed(ctx, admin, former) })
-			}
+			ours.waitUntilListed(ctx, t, former)
 			var nodes []map[string]redlock.Node
 			for range 8 { // a node forgets the former member once another one has answered
 				nodes = append(nodes, nodesVia(ctx, t, "member", ours.Addrs()[0]))
@@ -118,6 +123,7 @@ func TestFormerMemberDoesNotLeadToAnotherCluster(t *testing.T) {
 func TestFormerSeedDoesNotLeadToAnotherClusterDuringOutage(t *testing.T) {
 	ctx := scenario(t)
 	ours, theirs := startTwoClusters(ctx, t, redisproc.ClusterOptions{})
+	ours.waitUntilListed(ctx, t, ours.Members()[5])
 	nodes := nodesVia(ctx, t, "seed", ours.Addrs()...)
 	held := holdKey(ctx, t, ours)
 	for _, s := range ours.Members()[:5] {
