@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,6 +64,64 @@ func TestNoticeMustLeaveTimeForRenewals(t *testing.T) {
 	for _, cfg := range []redlock.Config{{Notice: -1}, {Notice: 5*time.Second + 1}, {Notice: 5 * time.Second, Drift: clock.Drift{Rate: 0.3}}} {
 		if _, err := redlock.Dial([]string{"unix:///missing"}, cfg); !errors.Is(err, redlock.ErrInvalid) || !strings.Contains(err.Error(), "Config.Notice") {
 			t.Errorf("Notice %v: got %v, want ErrInvalid", cfg.Notice, err)
+		}
+	}
+}
+
+// renewalsDuring runs work under a lock with a TTL of 10 s, and holds the lock for 30 s more.
+// It returns the times of the renewals, and the error of Do.
+func renewalsDuring(t *testing.T, notice time.Duration, work func(context.Context, *redlock.Lease) error) (times []time.Duration, err error) {
+	bubble.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var start time.Time
+		trace := &redlock.Trace{Extended: func(e redlock.ExtendEvent) {
+			mu.Lock()
+			defer mu.Unlock()
+			if e.Renewal {
+				times = append(times, time.Since(start))
+			}
+		}}
+		l := redlocktest.NewNodes(3).Locker(t, redlock.Config{TTL: 10 * time.Second, Notice: notice, Trace: trace})
+		start = time.Now()
+		err = l.Do(t.Context(), "k", func(ctx context.Context, lease *redlock.Lease) error {
+			defer time.Sleep(30 * time.Second)
+			return work(ctx, lease)
+		})
+	})
+	return times, err
+}
+
+func extendAfterThreeSeconds(ttl time.Duration) func(context.Context, *redlock.Lease) error {
+	return func(ctx context.Context, lease *redlock.Lease) error {
+		time.Sleep(3 * time.Second)
+		return lease.Extend(ctx, ttl)
+	}
+}
+
+func TestShortExtendKeepsRenewalBeforeNotice(t *testing.T) {
+	for ttl := 6 * time.Second; ttl <= 11*time.Second; ttl += time.Second / 2 {
+		if _, err := renewalsDuring(t, 5*time.Second, extendAfterThreeSeconds(ttl)); err != nil {
+			t.Errorf("Extend(%v): %v", ttl, err)
+		}
+	}
+}
+
+func TestShortExtendCausesNoBusyLoop(t *testing.T) {
+	for _, notice := range []time.Duration{0, 4 * time.Second, 5 * time.Second} {
+		for _, ttl := range []time.Duration{10 * time.Millisecond, 5 * time.Second, 7 * time.Second, 8 * time.Second} {
+			if times, _ := renewalsDuring(t, notice, extendAfterThreeSeconds(ttl)); len(times) > 10 {
+				t.Errorf("Notice %v, Extend(%v): %d renewals in 33 s", notice, ttl, len(times))
+			}
+		}
+	}
+}
+
+func TestNoticeDoesNotMoveRenewals(t *testing.T) {
+	const period = 9898 * time.Millisecond / 3 // the TTL less drift
+	for notice := time.Duration(0); notice <= 5*time.Second; notice += time.Second / 2 {
+		times, err := renewalsDuring(t, notice, func(context.Context, *redlock.Lease) error { return nil })
+		if err != nil || len(times) != 9 || times[0] != period || times[8] != 9*period {
+			t.Errorf("Notice %v: got %v and renewals at %v, want one every %v", notice, err, times, period)
 		}
 	}
 }
