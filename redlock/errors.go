@@ -114,9 +114,10 @@ type AttemptError struct {
 	// Votes holds each node's result in the last attempt.
 	Votes []Vote
 
-	causes []error
-	slots  int  // the size of the semaphore, or zero for a lock
-	nested bool // the local lease is that of the caller's own context
+	causes  []error
+	slots   int  // the size of the semaphore, or zero for a lock
+	nested  bool // the local lease is that of the caller's own context
+	yielded bool // the wait limit passed during a pause for other processes, before any attempt
 }
 
 // Error returns the operation, the key, and the holder or failed nodes.
@@ -124,6 +125,9 @@ func (e *AttemptError) Error() string {
 	parts := []string{errorPrefix + e.Op}
 	if e.Key != "" {
 		parts[0] += fmt.Sprintf(" %q", e.Key)
+	}
+	if e.yielded {
+		return fmt.Sprintf("%s: %v: this process was leaving the slot to other processes (wait longer, or set Config.Fair)", parts[0], e.causes[0])
 	}
 	for _, cause := range e.causes {
 		if cause == ErrHeld {

@@ -138,6 +138,7 @@ func (l *Locker) explainWaitLimit(e *AttemptError, limit waitLimitError, now clo
 		e.causes = []error{limit, ErrNoQuorum}
 		e.Votes = currentVotes
 		e.Local = false
+		e.yielded = false
 		return
 	}
 	if errors.Is(e, ErrHeld) {
@@ -151,7 +152,8 @@ func (l *Locker) explainWaitLimit(e *AttemptError, limit waitLimitError, now clo
 		e.causes = []error{limit, ErrHeld}
 		return
 	}
-	// Nothing shows that the call was waiting for a holder, so it was waiting for the nodes.
+	// Nothing shows that the call was waiting for a holder, so it was waiting for the nodes or
+	// yielding. The latter is not ErrHeld either: a caller may skip work that nobody else does.
 	e.causes = []error{limit, ErrNoQuorum}
 	if len(e.Votes) == 0 {
 		e.Votes = l.silentVotes()
