@@ -1,6 +1,7 @@
 package httpguard_test
 
 import (
+	"io"
 	"mime"
 	"net/http"
 	"slices"
@@ -199,5 +200,37 @@ func TestLegacyFingerprintDoesNotNormalizeAgain(t *testing.T) {
 	prints := claimedPrints(t, httpguard.IdempotentConfig{Schemes: []*fingerprint.Scheme{scheme}}, p.request("/orders"))
 	if len(prints) != 2 || calls != once {
 		t.Errorf("got %v after %d calls of Normalize; want 2 fingerprints after %d", prints, calls, once)
+	}
+}
+
+// skuSeenByHandler posts the form sku=book with a key, and returns the value that the handler finds.
+func skuSeenByHandler(t *testing.T, cfg httpguard.IdempotentConfig) string {
+	s := newService(t, cfg, idempotency.Config{})
+	sku := ""
+	s.create = func(_ http.ResponseWriter, r *http.Request) { sku = r.FormValue("sku") }
+	r := keyed("k1", "sku=book")
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	record(s.handler, r)
+	return sku
+}
+
+func TestCustomFingerprintLeavesFormToHandler(t *testing.T) {
+	var summed string
+	sumSKU := func(s *fingerprint.Scheme, r *http.Request, _ []byte) (fingerprint.Print, error) {
+		summed = r.FormValue("sku")
+		return s.Sum([]byte(summed)), nil
+	}
+	if got := skuSeenByHandler(t, httpguard.IdempotentConfig{Fingerprint: sumSKU}); got != "book" || summed != "book" {
+		t.Errorf("the handler found %q and Fingerprint %q, want book", got, summed)
+	}
+}
+
+func TestBodyThatOperationReplacedReachesHandler(t *testing.T) {
+	replace := func(r *http.Request) string {
+		r.Body = io.NopCloser(strings.NewReader("sku=lamp"))
+		return "orders"
+	}
+	if got := skuSeenByHandler(t, httpguard.IdempotentConfig{Operation: replace}); got != "lamp" {
+		t.Errorf("the handler found %q, want lamp", got)
 	}
 }
