@@ -13,7 +13,9 @@ import (
 // runInTx implements runOrReplay for a transactional guard.
 func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	rec := newTxRecorder(w, i.MaxResponse)
-	result, info, err := c.guard.Do(r.Context(), c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+	ctx, removeKept := keepUploads(r.Context())
+	defer removeKept()
+	result, info, err := c.guard.Do(ctx, c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		ending := i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		if ending != nil && ending != guardaccess.ErrReject {
 			return idempotency.Result{}, ending
@@ -41,7 +43,9 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	}
 	defer removeUploads(r, r.MultipartForm)
 	rec := newTxRecorder(w, i.MaxResponse)
-	info, err := guardInternals.DoUnrecorded(r.Context(), c.guard, shortenKeyPart(i.Operation(r)), shortenKeyPart(principal),
+	ctx, removeKept := keepUploads(r.Context())
+	defer removeKept()
+	info, err := guardInternals.DoUnrecorded(ctx, c.guard, shortenKeyPart(i.Operation(r)), shortenKeyPart(principal),
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
@@ -76,4 +77,33 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 		isOrder(t, record(once(http.HandlerFunc(created)), r), false)
 		wantFiles(t, 1)
 	})
+}
+
+func TestIdempotentRemovesUploadsThatCallbacksParse(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	parse := func(r *http.Request) string {
+		if err := r.ParseMultipartForm(0); err != nil {
+			t.Error(err)
+		}
+		return "orders"
+	}
+	parseAndSum := func(s *fingerprint.Scheme, r *http.Request, _ []byte) (fingerprint.Print, error) {
+		return s.Sum([]byte(parse(r))), nil
+	}
+	for name, cfg := range map[string]httpguard.IdempotentConfig{"Operation": {Operation: parse}, "Fingerprint": {Fingerprint: parseAndSum}} {
+		for _, end := range []http.HandlerFunc{created, panics} {
+			s := newService(t, cfg, idempotency.Config{})
+			s.create = func(w http.ResponseWriter, r *http.Request) {
+				r.ParseMultipartForm(0)
+				end(w, r)
+			}
+			r := uploadRequest(t)
+			r.Header.Set("Idempotency-Key", "k1")
+			recorded(s.handler, r)
+			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 || s.runs.Load() != 1 {
+				t.Errorf("%s: %d runs left %v (%v), want one run and no files", name, s.runs.Load(), left, err)
+			}
+		}
+	}
 }

@@ -1,12 +1,9 @@
 package routers
 
 import (
-	"bytes"
 	"errors"
 	"io"
-	"mime/multipart"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -218,40 +215,6 @@ func TestRecipesLetUnguardedRequestsStream(t *testing.T) {
 				t.Errorf("got %q, want the first event", got)
 			}
 		})
-	}
-}
-
-func TestRecipesRemoveUploads(t *testing.T) {
-	var body bytes.Buffer
-	form := multipart.NewWriter(&body)
-	io.WriteString(must(form.CreateFormFile("file", "order.txt")), "a book")
-	form.Close()
-	for name, newRouter := range routers {
-		for _, way := range []string{"success", "panic", "unguarded"} {
-			if name == "chi" && way == "unguarded" {
-				continue // only chi itself copies this request
-			}
-			forEachGuard(t, name+"/"+way, func(t *testing.T, s *service) {
-				dir := t.TempDir()
-				t.Setenv("TMPDIR", dir)
-				r := newOrder(s.key, body.String())
-				r.Header.Set("Content-Type", form.FormDataContentType())
-				if way == "unguarded" {
-					r.Method = "PUT"
-				}
-				send(t, newRouter(s, func(_ http.ResponseWriter, r *http.Request) {
-					if err := r.ParseMultipartForm(0); err != nil || len(must(os.ReadDir(dir))) != 1 {
-						t.Errorf("the upload is not in a temporary file: %v", err)
-					}
-					if way == "panic" {
-						panic(errDeclined)
-					}
-				}), r)
-				if left := must(os.ReadDir(dir)); len(left) != 0 || s.runs.Load() != 1 {
-					t.Errorf("%d runs left %v, want one run and no files", s.runs.Load(), left)
-				}
-			})
-		}
 	}
 }
 

@@ -3,6 +3,7 @@ package echo5guard
 
 import (
 	"context"
+	"mime/multipart"
 	"net/http"
 
 	"github.com/labstack/echo/v5"
@@ -28,7 +29,10 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user f
 	}
 	return func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) (err error) {
+			var uploads multipart.Form
+			defer uploads.RemoveAll() // after the functions of pgstore.AfterCommit
 			handler := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				defer restoreRequest(c, c.Request(), &uploads)
 				err = runHandler(c, next, w, r)
 			}))
 			ctx := context.WithValue(c.Request().Context(), contextKey{}, c)
@@ -40,7 +44,6 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user f
 
 // runHandler calls next with the guard's writer and request, and completes its response.
 func runHandler(c *echo.Context, next echo.HandlerFunc, w http.ResponseWriter, r *http.Request) error {
-	defer restoreRequest(c, c.Request())
 	c.SetRequest(r)
 	if httpguard.RunOf(r.Context()) == nil {
 		return next(c)
@@ -60,10 +63,10 @@ func runHandler(c *echo.Context, next echo.HandlerFunc, w http.ResponseWriter, r
 	return nil
 }
 
-// restoreRequest puts original back, and removes the uploads of its copy, which net/http cannot see.
-func restoreRequest(c *echo.Context, original *http.Request) {
+// restoreRequest puts original back, and saves the uploads of its copy, which net/http cannot see.
+func restoreRequest(c *echo.Context, original *http.Request, uploads *multipart.Form) {
 	if form := c.Request().MultipartForm; form != nil && form != original.MultipartForm {
-		form.RemoveAll()
+		*uploads = *form
 	}
 	c.SetRequest(original)
 }

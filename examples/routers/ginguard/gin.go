@@ -5,6 +5,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"mime/multipart"
 	"net"
 	"net/http"
 
@@ -29,7 +30,10 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user f
 	}
 	return func(c *gin.Context) {
 		var ran, answered bool
+		var uploads multipart.Form
+		defer uploads.RemoveAll() // after the functions of pgstore.AfterCommit
 		handler := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer restoreRequest(c, c.Request, &uploads)
 			ran = true
 			answered = runHandlers(c, w, r)
 		}))
@@ -47,7 +51,6 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user f
 // runHandlers runs the rest of the chain with the guard's writer and request. It reports whether
 // the guard received a response.
 func runHandlers(c *gin.Context, w http.ResponseWriter, r *http.Request) bool {
-	defer restoreRequest(c, c.Request)
 	c.Request = r
 	if httpguard.RunOf(r.Context()) == nil {
 		c.Next()
@@ -74,10 +77,10 @@ func runHandlers(c *gin.Context, w http.ResponseWriter, r *http.Request) bool {
 	return inner.Written()
 }
 
-// restoreRequest puts original back, and removes the uploads of its copy, which net/http cannot see.
-func restoreRequest(c *gin.Context, original *http.Request) {
+// restoreRequest puts original back, and saves the uploads of its copy, which net/http cannot see.
+func restoreRequest(c *gin.Context, original *http.Request, uploads *multipart.Form) {
 	if form := c.Request.MultipartForm; form != nil && form != original.MultipartForm {
-		form.RemoveAll()
+		*uploads = *form
 	}
 	c.Request = original
 }
