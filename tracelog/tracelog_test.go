@@ -84,6 +84,46 @@ func TestUnknownOutcomeWarnsOfMissingReconciler(t *testing.T) {
 	}
 }
 
+// warningsOfCanceledRun returns the warnings of a run that ends when its caller cancels it
+// after patience, or else at an ExecTimeout of a minute.
+func warningsOfCanceledRun(t *testing.T, patience time.Duration) string {
+	var out strings.Builder
+	bubble.Test(t, func(t *testing.T) {
+		cfg := idempotency.Config{ExecTimeout: time.Minute, Trace: tracelog.Idempotency(logger(&out, slog.LevelWarn))}
+		guard, err := idempotency.New(memstore.New(nil), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		caller, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(patience, cancel).Stop()
+		r := idempotency.Request{Key: idempotency.Key{Operation: "orders", Principal: "u1001", Value: "k"}, Fingerprint: "v1"}
+		_, _, err = guard.Do(caller, r, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+			select {
+			case <-ctx.Done():
+				return idempotency.Result{}, ctx.Err()
+			case <-caller.Done():
+				return idempotency.Result{}, caller.Err()
+			}
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want a cancellation", err)
+		}
+	})
+	return out.String()
+}
+
+func TestExecTimeoutIsWarning(t *testing.T) {
+	if log := warningsOfCanceledRun(t, time.Hour); !strings.Contains(log, "level=WARN msg=run") {
+		t.Errorf("got %q, want a warning about the run", log)
+	}
+}
+
+func TestCallersCancellationIsNoWarning(t *testing.T) {
+	if log := warningsOfCanceledRun(t, time.Second); log != "" {
+		t.Errorf("got %q, want no warning", log)
+	}
+}
+
 func TestEventLevelsAndAttributes(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "r1")
 	var out strings.Builder
