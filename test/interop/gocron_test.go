@@ -132,16 +132,19 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// startSchedule runs the recipe until the test ends, and returns its log. It replaces the
-// default logger's output, so the test must not be parallel.
-func startSchedule(t *testing.T, locker *redlock.Locker) logLines {
+// captureLog replaces the default logger's output, so the test must not be parallel.
+func captureLog(t *testing.T) logLines {
 	logged, previous := make(logLines, 100), log.Writer()
 	log.SetOutput(logged)
+	t.Cleanup(func() { log.SetOutput(previous) })
+	return logged
+}
+
+// startSchedule runs the recipe until the test ends, and returns the result of captureLog.
+func startSchedule(t *testing.T, locker *redlock.Locker) logLines {
+	logged := captureLog(t)
 	var host sync.WaitGroup
-	t.Cleanup(func() {
-		host.Wait()
-		log.SetOutput(previous)
-	})
+	t.Cleanup(host.Wait)
 	host.Go(func() {
 		if err := schedule(t.Context(), locker, func(context.Context, *redlock.Lease) error { return nil }); err != nil {
 			t.Error(err)
