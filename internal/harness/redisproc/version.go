@@ -44,26 +44,16 @@ func MajorVersion(tb TB) int {
 	return n
 }
 
-// ClusterModeOptions returns options for a server in cluster mode. The cluster bus port
-// defaults to the client port plus 10,000, which may be out of range. It is not
-// configurable before Redis 7, so older servers get a low enough client port.
+// ClusterModeOptions returns options for a server in cluster mode. From Redis 7, the
+// setting cluster-port names the port of its bus.
 func ClusterModeOptions(tb TB) Options {
 	tb.Helper()
-	o := Options{Args: []string{"--cluster-enabled", "yes"}}
-	for range 1000 {
-		port, ok := FreePort("127.0.0.1")
-		n, err := strconv.Atoi(port)
-		switch {
-		case !ok || err != nil:
-			tb.Fatalf("no free port")
-		case MajorVersion(tb) >= 7:
-			o.Args = append(o.Args, "--cluster-port", port)
-			return o
-		case n <= 55535:
-			o.Port = n
-			return o
-		}
+	if MajorVersion(tb) < 7 {
+		return Options{Cluster: true}
 	}
-	tb.Fatalf("no free port is low enough to allow a cluster bus port")
-	return o
+	port, ok := FreePort("127.0.0.1")
+	if !ok {
+		tb.Fatalf("no free port")
+	}
+	return Options{Args: []string{"--cluster-enabled", "yes", "--cluster-port", port}}
 }
