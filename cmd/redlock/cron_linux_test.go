@@ -16,6 +16,9 @@ import (
 func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 	clitest.RequireStrict(t)
 	if version, _ := exec.Command("timeout", "--version").Output(); !strings.Contains(string(version), "GNU") {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("needs GNU timeout")
+		}
 		t.Skip("needs GNU timeout")
 	}
 	page, err := os.ReadFile("../../docs/jobs.md")
