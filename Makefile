@@ -16,8 +16,8 @@ COUNT = 10
 # use main, and make mutants runs all mutants.
 BASE =
 
-# The number of seeds for make soak, and the first seed. Each seed runs all nine
-# workloads, at about 4ms each on one CPU, or 15ms for that of TestSwarmProgress.
+# The number of seeds for make soak, and the first seed. Each seed runs every
+# workload, at about 4ms each on one CPU, or 15ms for that of TestSwarmProgress.
 # SWARM=Fair runs only TestSwarmFair.
 SEEDS = 1000000
 START = 1
