@@ -50,6 +50,7 @@ var corrections = map[string][]correction{
 	"e7b91fc": telemetryCorrections,
 	"aaf0041": telemetryCorrections,
 	"66ba796": telemetryCorrections,
+	"3096ccb": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

@@ -41,6 +41,7 @@ var Releases = []Release{
 	{Commit: "e7b91fc81847905e4cc271848d8f4314e1cfbc36", Format: 5, Modules: []string{".", "telemetry"}},
 	{Commit: "aaf0041aaf49d266b802d059ed8b3af0e5b5c796", Format: 5, Modules: []string{".", "telemetry"}},
 	{Commit: "66ba796c5d9d81930fa9036f80fc005e59010e9e", Format: 6, Modules: []string{".", "telemetry"}},
+	{Commit: "3096ccb8e9146b3cbd73c5729d146171f264ac84", Format: 6, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.

@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', 'BMSX26KNP2BQIMK5OQHLHS4NS7', '2027-01-02 19:19:04.83011+00', 1, '2027-01-02 19:19:04.827816+00', NULL, 'a program', '', '\x73026b31b10490def54e0990ca95bc3ccee5e2c3b7a16d7639f44ad19b8f4b239d7c122a31b431793a27d58f6be565208d78e4c4ca2201bc8fb5151a448743193a2014f11958ed8e050a1b8f8e1c2d4d02', '2027-01-03 19:19:05.827816+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'HT5LVGYFVD2ERVVZEBSGDA77KT', '2027-01-02 19:19:04.834219+00', 1, '2027-01-02 19:19:04.83085+00', NULL, 'a program', '', '\x73026b317e7192a9aec5c97fd133260cf31cfbf39b4754e61ba135b7d3b48509ac4f38a2e58f9aec61555d441b3b341d3b407db29b48ce4eb45262c01fde38db403b1646c2553b037c79e8d6cb9f720fe5', '2027-01-03 19:19:05.83085+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'PJ5LI2FL2TZ3RFLXDYGINLCPLQ', '2027-01-02 19:19:04.838981+00', 1, '2027-01-02 19:19:04.838981+00', NULL, 'a program', '', '\x73026b31a3ce4614c838deeb8b14110db57555b71c8443cc2384c713bdac204bdd', '2027-01-03 19:19:05.838981+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', '5U2ZH7Y75YM225PJBGEIQQQKOP', '2027-01-02 19:19:04.84394+00', 1, '2027-01-02 19:19:04.841421+00', NULL, 'a program', '', '\x73026b31dbc9f2c3588b2cbc1afcb75fd57beac262b80266e7bd82da7ac973db2a17a88131c0520dea1ac426c50ee2adf6aa7de4a3fd59270688fd22011605d61895bef27a2ac76f1d8eda3be929db1eaa', '2027-01-03 19:19:05.841421+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', 'BXN4373MHUN55MMNAJLEFRJZK2', '2027-01-02 19:19:04.845498+00', 1, '2027-01-02 19:19:04.844686+00', NULL, 'a program', '', '\x73026b31c6fbbbd2ba94919bd1388be91b70573a86e52f9949da778f0fa1be1595fd37c679988cd37a17602959632864af1008efb9d13b507656414d115f651f083381092a43666e7d3b7a0c9cd52e1c00', '2027-01-03 19:19:05.844686+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'URSIUDWQEJ4SPPS64WFGA4VRRK', '2027-01-02 19:19:04.846821+00', 1, '2027-01-02 19:19:04.846165+00', NULL, 'a program', '', '\x73026b319cd2afdc216278cc86beb517db018f77f7833f284f764edf0fe26673cbf18f84a6adc4dbb01836d16fb57d71138ee06fc94261e9d1cf7dba55939df3e1c37d74e56a9ace280ac3bc91bb211256', '2027-01-03 19:19:05.846165+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', 'YMHJLSFN2N5XCQQUNTZL2WUC7Z', '2027-01-02 19:19:04.847805+00', 1, '2027-01-02 19:19:04.847339+00', NULL, 'a program', '', '\x73026b315d3b18457a27a598dd2fee200f5fd00e6918218d4727c569b50f5dc6a544cf0dc54b3e6ee1fe26c6cf88e4babacdb7856dea9904a5ab603bbac0547ed557422c851c4947608e134b6fa2b45117', '2027-01-03 19:19:05.847339+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', 'LUGYD44FFII3AAASVS44HLX5HF', '2027-01-02 19:19:04.849037+00', 1, '2027-01-02 19:19:04.848557+00', NULL, 'a program', '', '\x73026b316a30adfd531a3985b804a8de765eedc231ec3917b992a39ef75a680257b0a44ca67c7b65a4e45758c2fd40f248b9a90cea770157efe0689ac9b390768153b192d08b1f7cb71ef4d4b605984c08', '2027-01-03 19:19:05.848557+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', 'JPTE6D5PE7E2D5TU5X5LXOZSMB', '2027-01-02 19:19:04.849923+00', 1, '2027-01-02 19:19:04.849537+00', NULL, 'a program', '', '\x73026b31ae0db51bc0ad4254664e55a964dcb6363f5f3ab6043f07e26739691918aa9e94feb2b5351dc5947e0a1e509a10f501ee2f7d0989867804c09f7020aa553c8d2b0cf59398569c829b0ff3f82249', '2027-01-03 19:19:05.849537+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', 'GK3SZZHX5DTXBTE5UDO6I7TYET', '2027-01-02 19:19:04.850858+00', 1, '2027-01-02 19:19:04.850501+00', NULL, 'a program', '', '\x73026b311591417e318a403d61644e915386a694c734c9cba54c58ded5b4fd475821ce16d03aa671f30ca4376a409d2c08d64f86dc8e67d561edc3cb7c3127bd3e2994c3b4510c1f8876abd9a82ceeb357', '2027-01-03 19:19:05.850501+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', 'VCSSIQOZAIWZFZVJ4VNQ37IVGO', '2027-01-02 19:19:04.851659+00', 1, '2027-01-02 19:19:04.851266+00', NULL, 'a program', '', '\x73026b31ef10a906feacce7e7a824b73510fd6bceb821688322d5d9988acc749001274bf0a761aba145dfad1460c416144525544775394beb659fe03db91830bfe9deb9de4e821a2593430334b55e4cd47', '2027-01-03 19:19:05.851266+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'H3UZ5UPNBZY3LYQ43QGK6K2HEA', '2027-01-02 19:19:04.853902+00', 1, '2027-01-02 19:19:04.853528+00', NULL, 'a program', '', '\x73026b31c9a02fc8c2a0ee0f1841f28a3128847f8f23cefaaad71257146200bc42678a2fdf81478457e6b22d9dbca6f3a914c8024b59211b965138dd28328ee5ed3dd3aa9b224b0ef1c92f89e6d0c0d542', '2027-01-03 19:19:05.853528+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'QQTMRNP6AOXC4PE4OROT6BEQSK', '2027-01-02 19:19:04.854643+00', 1, '2027-01-02 19:19:04.854281+00', NULL, 'a program', '', '\x73026b31f274304fa2dcdd3ce8417cd60f2ba8c13cd48f571a9c205aa5b4b3fef6a1b1cdef014b13fb9527824367a2a7c2c706714157d4fd900460df565650a4c4d999085e35523634986b69315cedae11', '2027-01-03 19:19:05.854281+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', '3JUWYIWRXPPU3QZLTHABV4QYRT', '2027-01-02 19:19:04.855369+00', 1, '2027-01-02 19:19:04.855064+00', NULL, 'a program', '', '\x73026b31c7f83128591207d15909e7b89637e3abce135a3907379a95ed5e063f35a53d54b01a55f3f4f3698652cced3cc527b4237a6bac903358d16c7379508fe50b846a70f577545b6af4a56bc47d8c08', '2027-01-03 19:19:05.855064+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', 'FLAMH2WAU7QOGFFASKR67IYW2R', '2027-01-02 19:19:04.856036+00', 1, '2027-01-02 19:19:04.855759+00', NULL, 'a program', '', '\x73026b31f5e87852bf494a9873fedabe03006d36b01b9f2c81207ffa0df4ca8f89da26190707c21e5b60067f92c2a8dd09c933875ba189f88ce146a783df882642a746c5c67b74711bb05c908cc0ab0343', '2027-01-03 19:19:05.855759+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', 'BURGYFI236R6T5TFWY6IDFXAHE', '2027-01-02 19:19:04.856767+00', 1, '2027-01-02 19:19:04.856406+00', NULL, 'a program', '', '\x73026b3162f5c3ff949cdd999e5a0a0db1e1b85ccc1092107cab10ed0f05efcb4d3feed95d1913803def6ee440ad8590f984552551b04a138bb95dda605b96850e1ef4df2b4f8e4b1045d6fbb04ec63551', '2027-01-03 19:19:05.856406+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'VE7YS7OPY2GVPVCTQZ66U7SW3E', '2027-01-02 19:19:04.857455+00', 1, '2027-01-02 19:19:04.857134+00', NULL, 'a program', '', '\x73026b310880461bb4a0036500cdbee24231d08eff0f317077048ee2f9f3730c1d56b64fad4fd7b71111fe5d9788d2b3bc6f1dfa6093d34b6f83ab2ac5f6465a69bbf37be61b101cb0982cbf195c410c89', '2027-01-03 19:19:05.857134+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', 'OJX4TU57KFBUVYFPYR5WFESDJX', '2027-01-02 19:19:04.858417+00', 1, '2027-01-02 19:19:04.857944+00', NULL, 'a program', '', '\x73026b31c1c93b40303dd98df7deb2c2398de569146485afcf4f9fdcfe698a18e560c99c2141173d2bcd6267b19dfe449406ce72cc647d51f8a58cfeb18577d776e3a9d3e6d99c968ef745a846aa891055', '2027-01-03 19:19:05.857944+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'TTJ5BM3DVUAE72UHC7XG2DAEF2', '2027-01-02 19:19:04.858869+00', 1, '2027-01-02 19:19:04.858869+00', NULL, 'a program', '', '\x73026b3157b457c51c15278f083880c93d186ae89edfef16af493fb658998a89ca', '2027-01-03 19:19:05.858869+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
