@@ -222,7 +222,7 @@ func TestTakeOverLeavesNoToken(t *testing.T) {
 // The third node is busy, so the swap and the release are queued together.
 func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
 	withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
-		delayReplies(mem[2:], 20*time.Millisecond)
+		delayReplies(mem[2:], 4*time.Millisecond) // too brief for the swap to follow on its own
 		acquire(t, l, "other")
 		synctest.Wait()
 		lease, err := l.TakeOver(t.Context(), "k", string(first.Token()))

@@ -34,6 +34,14 @@ func memNodes(n int) ([]*nodetest.Node, []Node) {
 	return mem, nodes
 }
 
+// makeCustom makes lanes that connect later treat the nodes like custom ones, on which no
+// call follows a late flight.
+func makeCustom(mem ...*nodetest.Node) {
+	for _, n := range mem {
+		n.Set(func(b *nodetest.Behaviour) { b.Custom = true })
+	}
+}
+
 // clientPaths returns one client's network paths to the nodes, in the same two forms
 // as memNodes.
 func clientPaths(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {

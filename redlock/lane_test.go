@@ -362,16 +362,16 @@ func TestLaneKeepsIdleConnectionAndDetectsClose(t *testing.T) {
 }
 
 // Flights to a high-latency node overlap. On a nearby node, each flight waits
-// for the previous one.
+// for the previous one, unless that is late.
 func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
-	const way = 10 * time.Millisecond
+	const way, gap = 4 * time.Millisecond, 500 * time.Microsecond
 	for _, c := range []struct {
 		name string
 		far  bool
-		want []time.Duration // durations of calls started 1 ms apart
+		want []time.Duration // durations of calls started one gap apart
 	}{
 		{"far", true, []time.Duration{way, way, way, way, way}},
-		{"near", false, []time.Duration{way, 2*way - time.Millisecond, 2*way - 2*time.Millisecond, 2*way - 3*time.Millisecond, 2*way - 4*time.Millisecond}},
+		{"near", false, []time.Duration{way, 2*way - gap, 2*way - 2*gap, 2*way - 3*gap, 2*way - 4*gap}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -393,7 +393,7 @@ func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 							t.Errorf("call %d took %v, want %v", i, took, want)
 						}
 					})
-					time.Sleep(time.Millisecond)
+					time.Sleep(gap)
 				}
 				wg.Wait()
 			})
@@ -1026,6 +1026,7 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
+		makeCustom(mem[0])
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		synctest.Wait()
 		resume := mem[0].Stop()

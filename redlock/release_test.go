@@ -71,6 +71,7 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 func TestWithdrawnAcquireCountsTowardReleaseQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
+		makeCustom(mem[2])
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
 		mem[2].Set(func(b *nodetest.Behaviour) { b.Lag = 70 * time.Millisecond })
@@ -109,6 +110,7 @@ func (noopKillConn) Kill(context.Context, int64) error { return nil }
 func TestReleaseIsSentAfterCallerTimesOut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
+		makeCustom(mem...)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		lease := acquire(t, l, "k")
 		synctest.Wait()

@@ -33,6 +33,8 @@ type client struct {
 	held      []*event      // events deferred until the process resumes
 	workers   []*worker
 
+	released map[redlock.Token]time.Duration // when each token's first release was sent; see checkFlow
+
 	// With Plan.Callers:
 	calls   int  // calls in progress
 	denied  bool // a node has denied an acquire since calls was last zero
@@ -42,6 +44,7 @@ type client struct {
 func newClient(w *world, place, life int) *client {
 	c := &client{
 		world: w, born: w.now, place: place, id: life*maxClients + place, name: fmt.Sprint("c", place+1),
+		released: map[redlock.Token]time.Duration{},
 	}
 	if life > 0 {
 		c.name += fmt.Sprint("'", life)

@@ -12,7 +12,7 @@ type Fault struct {
 	Kind         string        // name used in scripts, such as "pause" or "cut"
 	At, For      time.Duration // start time and, unless the fault is instantaneous, duration
 	Node, Client int           // zero-based targets, if Kind uses them; in a link fault, -1 means all
-	Size         time.Duration // size of a clock step or, for "stale", "promote" and "resync", the period of writes lost
+	Size         time.Duration // size of a clock step or a delay or, for "stale", "promote" and "resync", the period of writes lost
 	Rate         float64       // clock rate error; 0.01 is 1% fast
 }
 

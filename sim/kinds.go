@@ -43,6 +43,7 @@ var kinds = map[string]kind{
 	"cut":    {target: aLink, often: 2, draw: onSome, begin: cut(1, 1)},
 	"deafen": {target: aLink, draw: onSome, begin: cut(1, 0)}, // blocks requests only
 	"mute":   {target: aLink, draw: onSome, begin: cut(0, 1)}, // blocks replies only
+	"delay":  {target: aLink, scripted: true, begin: delayLinks},
 
 	// Faults of existing connections. New connections are unaffected.
 	"hangup":      {target: aLink, draw: widely, begin: onConnections(true, (*conn).hangUp)},

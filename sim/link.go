@@ -36,9 +36,10 @@ func unread(op *backend.Op, why error) backend.Reply {
 // A link is the network path from one client to one node. It implements
 // redlock.Node.
 type link struct {
-	client *client
-	node   *node
-	far    time.Duration // minimum round-trip time
+	client  *client
+	node    *node
+	far     time.Duration // minimum round-trip time
+	delayed time.Duration // what faults of the kind "delay" add to it
 
 	flights uint64  // number of messages sent; selects the random stream
 	cutOut  int     // if positive, requests are held until the link heals
@@ -69,7 +70,9 @@ func (l *link) String() string { return l.node.name }
 
 // delay returns a message's one-way latency: half the minimum round trip plus
 // the delay from Plan.Weather.
-func (l *link) delay(purpose uint64) time.Duration { return (l.far+l.lag())/2 + l.extra(purpose) }
+func (l *link) delay(purpose uint64) time.Duration {
+	return (l.far+l.delayed+l.lag())/2 + l.extra(purpose)
+}
 
 // lag returns the extra round-trip time of a slow client. With Plan.Zones, it spares
 // the client's nearby node, unless that alone is a majority.

@@ -40,6 +40,7 @@ const (
 	forAbsence
 	forBestEffort
 	forPipeline
+	forSlowNode
 )
 
 // Ranks order events that are due in the same nanosecond.

@@ -31,6 +31,7 @@ func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 	if !g.inCleanup {
 		g.inCleanup, g.tries, g.retryAt = true, 0, 0
 		l.cleanup = append(l.cleanup, g)
+		l.wakeFollower()
 	}
 }
 
@@ -51,14 +52,17 @@ func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) 
 	l.cleanup = append(l.cleanup, g)
 }
 
-// fillCleanup appends to flight the cleanup releases that are due and fit. l.mu
-// must be held.
-func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
+// fillCleanup appends to flight the cleanup releases that are due and fit, until it has
+// room calls. l.mu must be held.
+func (l *Lane) fillCleanup(flight []*Call, room int, at time.Duration) []*Call {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
+		if g.retryAt > at || len(flight) == room {
+			return false
+		}
 		acquire := g.acquire.Op
 		op := &node.Op{Kind: node.OpRelease, Key: acquire.Key, Token: acquire.Token, Fair: acquire.Fair, Shared: acquire.Shared}
-		if g.retryAt > at || len(flight) == l.room() || !l.builder.fits(op) {
+		if !l.builder.fits(op) {
 			return false
 		}
 		g.inCleanup = false

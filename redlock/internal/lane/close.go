@@ -42,8 +42,7 @@ func (l *Lane) isDrained() bool {
 	if !l.closing {
 		return false
 	}
-	queueEmpty := len(l.queue) == l.withdrawn
-	return queueEmpty && len(l.cleanup) == 0 && l.callsInFlight == 0 && len(l.unanswered) == 0
+	return !l.hasWork() && l.callsInFlight == 0 && len(l.unanswered) == 0
 }
 
 // A Lock identifies a lock token under one key.

@@ -12,8 +12,12 @@ import (
 // Sending:
 //   - A lane has as many flights outstanding as the node's distance allows (room), and
 //     spreads them over the round trip (flightGap).
+//   - While those are late, further flights may follow them (followerGap, followerRoom).
+//     Otherwise a node that has become slow would take two round trips per call, and a lost
+//     packet would stall the lane for 200 ms: TCP repeats it early only if another follows.
 //
 // Shedding, from the mildest measure to the strongest:
+//   - A waiter's release is sent only if one of its acquires was (waiterSet).
 //   - While calls for a key would be delayed, a release withdraws its unsent acquire
 //     (isLate).
 //   - A lane that has not emptied its queue for Config.Late drops the calls that have
@@ -28,9 +32,26 @@ const MaxFlight = 512
 // leases that can be renewed.
 const MaxOutstanding = 4 * MaxFlight
 
-// room returns how many operations a flight may have if it is sent now. l.mu must be held.
+// isAtFlightLimit reports whether the node's distance allows no further flight. Followers
+// do not count, so that they never delay the next regular flight. l.mu must be held.
+func (l *Lane) isAtFlightLimit() bool {
+	return len(l.flights)-l.followers >= l.distance.flightLimit()
+}
+
+// room returns how many operations a regular flight may have if it is sent now. l.mu must
+// be held.
 func (l *Lane) room() int {
-	if len(l.flights) >= l.distance.flightLimit() {
+	if l.isAtFlightLimit() {
+		return 0
+	}
+	return l.capacityLeft()
+}
+
+// capacityLeft returns the limit on the size of any flight that is sent now. l.mu must be
+// held.
+func (l *Lane) capacityLeft() int {
+	// After a flight has failed, a release could overtake an acquire that awaits its resend.
+	if len(l.unanswered) > 0 || len(l.flights) >= MaxFlights {
 		return 0
 	}
 	return min(MaxFlight, MaxOutstanding-l.callsInFlight)
@@ -46,12 +67,65 @@ func (l *Lane) flightGap() (gap time.Duration, full bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	full = l.room() == 0
-	if full || len(l.flights) < MaxFlights/2 {
+	regular := len(l.flights) - l.followers
+	if full || regular < MaxFlights/2 {
 		return 0, full
 	}
-	unused := l.distance.flightLimit() - len(l.flights)
+	if latency := l.Latency(); latency > 2*l.distance.roundTrip {
+		// The node has become slow, so its shortest round trip says nothing about the reply.
+		return min(latency, l.Late) / (MaxFlights / 2), false
+	}
+	unused := l.distance.flightLimit() - regular
 	untilReply := l.distance.roundTrip - l.oldestFlightAge(l.Clock.Now())
 	return untilReply / time.Duration(unused+1), false
+}
+
+const (
+	// minFollowerGap is the shortest time between a flight and its follower.
+	minFollowerGap = 5 * time.Millisecond
+	// slowLatency is the round trip from which followers save more time than they wait.
+	slowLatency = 4 * minFollowerGap
+	// maxNudges is the number of followers, of one call each, that an unexpectedly late
+	// flight may have. Any packet makes TCP repeat a lost one. But the node may have hung,
+	// and only a call that is still queued can be withdrawn, or is sure to be resent.
+	maxNudges = 3
+)
+
+// isBlocked reports whether calls or cleanup releases are waiting that only a follower
+// could carry now. l.mu must be held.
+func (l *Lane) isBlocked() bool {
+	return l.hasWork() && l.isAtFlightLimit() && len(l.flights) < MaxFlights
+}
+
+// needsFollower reports whether the lane is blocked, and callers may still be waiting for
+// its oldest flight. l.mu must be held.
+func (l *Lane) needsFollower(now clock.Instant) bool {
+	return l.isBlocked() && l.oldestFlightAge(now) <= l.Late
+}
+
+// followerGap returns how long to wait before the next follower, which is not positive if
+// it is due. Half of MaxFlights are spread over a round trip, which leaves the rest for a
+// node that becomes slower still. A flight must be outstanding, and l.mu must be held.
+func (l *Lane) followerGap(now clock.Instant) time.Duration {
+	roundTrip := max(l.Latency(), l.oldestFlightAge(now))
+	newest := l.flights[len(l.flights)-1]
+	return max(minFollowerGap, roundTrip/(MaxFlights/2)) - now.Lower(newest.sentAt)
+}
+
+// followerRoom returns how many operations a follower may have if it is sent now. l.mu must
+// be held.
+func (l *Lane) followerRoom(now clock.Instant) int {
+	if !l.needsFollower(now) || l.followerGap(now) > 0 {
+		return 0
+	}
+	overdue := l.oldestFlightAge(now) > 2*l.Latency()
+	switch {
+	case overdue && l.followers < maxNudges:
+		return min(1, l.capacityLeft())
+	case !overdue && l.Latency() >= slowLatency:
+		return l.capacityLeft()
+	}
+	return 0
 }
 
 // maxBacklog is the number of delayed acquires of one key above which a lane is late
@@ -105,35 +179,30 @@ func (l *Lane) shedLoad(now clock.Instant) {
 }
 
 // dropStale withdraws the queued calls that have waited too long. Their callers have
-// stopped waiting for a reply. Stamps, restores and the releases of keys that the node may
-// have stay queued. l.mu must be held.
+// stopped waiting for a reply. Stamps, restores and needed releases stay queued. l.mu must be
+// held.
 func (l *Lane) dropStale(now clock.Instant) {
 	for _, c := range l.queue {
 		round, timed := c.Receiver.(timedReceiver)
-		if !timed {
+		if !timed || c.Grant == nil {
 			continue
 		}
 		waited := now.Lower(round.Started())
 		if waited <= l.Late {
 			return // the queue is in order of age
 		}
-		release := c.Op.Kind == node.OpRelease
-		switch {
-		case release && c.Grant != nil:
+		if c.Op.Kind == node.OpRelease {
 			if c.Grant.acquire.state == queued {
 				l.dequeue(c.Grant.acquire)
 				l.dequeue(c)
 			}
-		case release && c.Op.Waiter != nil:
-			if waited > l.Stall {
-				l.dequeue(c) // the waiter's entry expires instead
-			}
-		case c.Grant != nil:
-			// By now a renewal is due, which restores a missing key. A shorter limit
-			// would cost leases that the node can carry.
-			if waited > max(l.Stall, c.Op.TTL/3) {
-				l.dequeue(c)
-			}
+			continue
+		}
+		// After a third of the TTL, a renewal is due, which restores a missing key. A shorter
+		// limit would cost leases that the node can carry.
+		overtaken := waited > max(l.Stall, c.Op.TTL/3)
+		if overtaken || c.Grant.unwanted {
+			l.dequeue(c)
 		}
 	}
 }
