@@ -35,19 +35,34 @@ func BenchmarkArrivals(b *testing.B) {
 	}
 }
 
-// compareArrivals gives quorumlock and peers the same arrivals in alternating rounds, and
-// reports their percentiles.
+// compareArrivals reports the percentiles of quorumlock and of the best of peers.
 func compareArrivals(b *testing.B, urls []string, peers []Lock, rate int) {
 	const (
 		rounds   = 3
 		poolSize = 256 // the highest load has 140 concurrent calls on average
 	)
+	latencies := alternateArrivals(b, urls, append([]Lock{quorumLock}, peers...), poolSize, rate, rounds)
+	for _, percent := range []int{50, 90} {
+		var millis []float64
+		for _, all := range latencies {
+			millis = append(millis, percentileMillis(all, percent))
+		}
+		ours, best := millis[0], slices.Min(millis[1:])
+		b.ReportMetric(ours, fmt.Sprintf("p%d-ms", percent))
+		b.ReportMetric(best, fmt.Sprintf("p%d-peer-ms", percent))
+		b.ReportMetric(ours/best, fmt.Sprintf("p%d-ratio", percent))
+	}
+}
+
+// alternateArrivals gives locks the same arrivals in alternating rounds, and returns the
+// sorted latencies of each. The first must be quorumlock; the others get pools of poolSize.
+func alternateArrivals(b *testing.B, urls []string, locks []Lock, poolSize, rate, rounds int) [][]time.Duration {
 	var pooled []string
 	for _, url := range urls {
 		pooled = append(pooled, fmt.Sprint(url, "?pool_size=", poolSize))
 	}
-	lockers := []Locker{openWarm(b, quorumLock, urls, poolSize)}
-	for _, p := range peers {
+	lockers := []Locker{openWarm(b, locks[0], urls, poolSize)}
+	for _, p := range locks[1:] {
 		lockers = append(lockers, openWarm(b, p, pooled, poolSize))
 	}
 
@@ -57,19 +72,15 @@ func compareArrivals(b *testing.B, urls []string, peers []Lock, rate int) {
 			latencies[i] = append(latencies[i], measureArrivals(b, l, rate, round)...)
 		}
 	}
-
-	b.ReportMetric(0, "ns/op")
-	for _, percent := range []int{50, 90} {
-		var millis []float64
-		for _, all := range latencies {
-			slices.Sort(all)
-			millis = append(millis, 1000*all[len(all)*percent/100].Seconds())
-		}
-		ours, best := millis[0], slices.Min(millis[1:])
-		b.ReportMetric(ours, fmt.Sprintf("p%d-ms", percent))
-		b.ReportMetric(best, fmt.Sprintf("p%d-peer-ms", percent))
-		b.ReportMetric(ours/best, fmt.Sprintf("p%d-ratio", percent))
+	for _, all := range latencies {
+		slices.Sort(all)
 	}
+	b.ReportMetric(0, "ns/op")
+	return latencies
+}
+
+func percentileMillis(sorted []time.Duration, percent int) float64 {
+	return 1000 * sorted[len(sorted)*percent/100].Seconds()
 }
 
 // measureArrivals returns the latencies of the acquires that arrive in about 1.5 seconds, as a
