@@ -20,7 +20,7 @@ import (
 )
 
 // A Locker acquires locks on a fixed set of nodes. It is safe for concurrent use. It
-// keeps a connection and a goroutine per node, more for a distant node or with
+// keeps a connection and three goroutines per node, more for a distant or slow node or with
 // [Config.Fair], and none per idle lease.
 //
 // A call on one key returns within [Config.NodeTimeout] after its context is done, except

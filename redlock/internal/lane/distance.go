@@ -2,7 +2,7 @@ package lane
 
 import "time"
 
-// A nearby node has one outstanding flight at a time, which maximizes batching and
+// Unless it is late, a nearby node has one outstanding flight, which maximizes batching and
 // adds little delay. A far node has several; otherwise an operation would be queued
 // for half a round trip on average. Each flight costs system calls on both ends, so
 // their number grows with the round trip, and their rate stays bounded.
@@ -39,7 +39,7 @@ func (d *distance) observe(latency time.Duration, operations int) {
 	}
 }
 
-// flightLimit returns how many flights may be outstanding.
+// flightLimit returns how many flights may be outstanding, not counting followers.
 func (d *distance) flightLimit() int {
 	if !d.far {
 		return 1

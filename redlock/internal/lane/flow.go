@@ -198,10 +198,10 @@ func (l *Lane) dropStale(now clock.Instant) {
 			}
 			continue
 		}
-		// After a third of the TTL, a renewal is due, which restores a missing key. A shorter
-		// limit would cost leases that the node can carry.
-		overtaken := waited > max(l.Stall, c.Op.TTL/3)
-		if overtaken || c.Grant.unwanted {
+		// A renewal restores a missing key. Dropping calls sooner would cost leases that the
+		// node can carry.
+		renewalDue := waited > max(l.Stall, c.Op.TTL/3)
+		if renewalDue || c.Grant.unwanted {
 			l.dequeue(c)
 		}
 	}
