@@ -72,6 +72,35 @@ func TestFewCallsFollowUnexpectedlyLateFlight(t *testing.T) {
 	}
 }
 
+func TestNoCallFollowsAfterNodeTimeout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		defer mem[2].Stop()()
+		acquire(t, l, "late")
+		time.Sleep(l.nodeTimeout + time.Millisecond)
+		acquire(t, l, "queued")
+		time.Sleep(l.nodeTimeout / 2)
+		if got := mem[2].Asked(); got != 1 {
+			t.Errorf("the hung node got %d operations, want 1", got)
+		}
+	})
+}
+
+func TestCallsThatFollowDoNotDelayOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const lag = 12 * time.Millisecond
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		setLag(mem, lag)
+		if took := lockAtRandom(t, l, 20, 100*time.Microsecond); took[len(took)-1] > 2*lag {
+			t.Errorf("an acquire took %v, want at most two round trips", took[len(took)-1])
+		}
+	})
+}
+
 // A pipelinedNode seems nearby, and passes its flights to send.
 type pipelinedNode struct {
 	grantingNode

@@ -52,6 +52,24 @@ func TestSlowNodeMissesPairsAfterNodeTimeout(t *testing.T) {
 	})
 }
 
+// The queue is never empty, but each call is sent while its caller may still be waiting.
+func TestSlowNodeGetsPairsWithinNodeTimeout(t *testing.T) {
+	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
+		const lag, cycles = 100 * time.Millisecond, 10 * lane.MaxFlight
+		setLag(mem[2:], lag)
+		for i := range cycles {
+			cycle(t, l, fmt.Sprint(i))
+			if i > lane.MaxFlight && i%(lane.MaxFlight/2) == 0 {
+				time.Sleep(lag)
+			}
+		}
+		time.Sleep(time.Second)
+		if got := mem[2].Asked(); got != 2*cycles {
+			t.Errorf("the node got %d operations, want %d", got, 2*cycles)
+		}
+	})
+}
+
 // Dropping them at the timeout would cost leases that the node can carry.
 func TestSlowNodeMissesAcquiresAfterThirdOfTTL(t *testing.T) {
 	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
