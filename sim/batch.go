@@ -45,7 +45,7 @@ func (n *node) serveBatch(r *request) bool {
 		if i == flushAt {
 			n.flushInRequest("flush before operation")
 		}
-		if n.unidentified() && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
+		if n.cannotKill(c) && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
 			n.overdue = append(n.overdue, ops[i].Token)
 		}
 		n.execute(c, &ops[i])

@@ -44,9 +44,11 @@ type node struct {
 	replicationID string  // set once the process has loaded a copy of another server
 	former        []*node // masters that promotions have replaced
 
-	// overdue lists the tokens that reached an unidentified node more than their TTL
-	// after they were sent. The client cannot kill the old connection and repeats a
-	// release for only one TTL, so these keys may be left to expire.
+	spared []connID // connections that the node has refused to kill
+
+	// overdue lists the tokens that reached the node more than their TTL after they were
+	// sent, on a connection that cannot be killed. The client repeats a release for only
+	// one TTL, so these keys may be left to expire.
 	overdue []redlock.Token
 
 	// Data loss.
@@ -92,6 +94,17 @@ func (n *node) setClock(rate float64, step time.Duration) {
 
 // unidentified reports whether n is one of the nodes of Plan.Unidentified.
 func (n *node) unidentified() bool { return n.id < n.world.plan.Unidentified }
+
+// A connID identifies a connection among those of all of a node's processes.
+type connID struct {
+	run int
+	id  int64
+}
+
+// cannotKill reports whether c's client is unable to discard its unread requests.
+func (n *node) cannotKill(c *conn) bool {
+	return n.unidentified() || slices.Contains(n.spared, connID{c.run, c.peer.ID})
+}
 
 // runID returns the run_id of the server process.
 func (n *node) runID() string { return fmt.Sprintf("%s-%d", n.name, n.run) }
@@ -140,6 +153,7 @@ func (n *node) handle(r *request) {
 		r.err = nil
 		if n.noKill > 0 {
 			r.err = fmt.Errorf("%w: NOPERM", errors.ErrUnsupported)
+			n.spared = append(n.spared, connID{n.run, r.id})
 		} else if i := slices.IndexFunc(n.sockets, func(o *conn) bool { return o.peer.ID == r.id }); i >= 0 {
 			victim := n.sockets[i]
 			w.judge.checkKill(n, c.link.client, victim.link.client)
