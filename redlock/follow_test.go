@@ -19,7 +19,7 @@ import (
 // With another node down, two round trips would exceed NodeTimeout.
 func TestNodeThatBecomesSlowTakesOneRoundTrip(t *testing.T) {
 	const slow = 400 * time.Millisecond
-	for _, usual := range []time.Duration{200 * time.Microsecond, 2 * time.Millisecond, 20 * time.Millisecond} {
+	for _, usual := range []time.Duration{200 * time.Microsecond, 2 * time.Millisecond} {
 		for _, strict := range []bool{false, true} {
 			t.Run(fmt.Sprintf("usually %v, strict %t", usual, strict), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {

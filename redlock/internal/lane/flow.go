@@ -71,10 +71,6 @@ func (l *Lane) flightGap() (gap time.Duration, full bool) {
 	if full || regular < MaxFlights/2 {
 		return 0, full
 	}
-	if latency := l.Latency(); latency > 2*l.distance.roundTrip {
-		// The node has become slow, so its shortest round trip says nothing about the reply.
-		return min(latency, l.Late) / (MaxFlights / 2), false
-	}
 	unused := l.distance.flightLimit() - regular
 	untilReply := l.distance.roundTrip - l.oldestFlightAge(l.Clock.Now())
 	return untilReply / time.Duration(unused+1), false

@@ -215,7 +215,9 @@ func (l *Lane) wakeStallWatcher() { signal(l.stallWake) }
 //
 // A reply is overdue after half of the callers' node timeout or after the
 // duration usual, whichever is longer. Until the connection has completed a
-// flight, it is kept for at least BarredPause, because the node may just be slow.
+// flight, it is kept for at least BarredPause, because the node may just be slow. While there
+// are followers, the time counts from the latest reply: on a node with little throughput, a
+// flight also waits for those before it, and resending them would add to the load.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -234,7 +236,11 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	if !l.served {
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
-	return oldest, min(limit-now.Lower(oldest), usual)
+	silence := now.Lower(oldest)
+	if l.followers > 0 {
+		silence = min(silence, l.sinceStart(now)-l.repliedAt)
+	}
+	return oldest, min(limit-silence, usual)
 }
 
 // hasFlightSentBy reports whether a flight sent at or before sentAt is
