@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,23 +105,45 @@ func TestCallsThatFollowDoNotDelayOthers(t *testing.T) {
 // A pipelinedNode seems nearby, and passes its flights to send.
 type pipelinedNode struct {
 	grantingNode
-	send func(flight []*Op) error
+	send    func(flight []*Op) error
+	writing atomic.Bool // its connections decline further flights
+	conns   atomic.Int32
 }
 
 type pipelinedConn struct {
 	grantingConn
-	send func(flight []*Op) error
+	node *pipelinedNode
 }
 
-func (n pipelinedNode) Connect(context.Context, time.Duration) (Conn, error) {
-	return pipelinedConn{"pipelined", n.send}, nil
+func newPipelinedNode(send func(flight []*Op) error) *pipelinedNode {
+	return &pipelinedNode{grantingNode: "pipelined", send: send}
 }
 
-func (pipelinedConn) Pipelines() bool { return true }
+func (n *pipelinedNode) Connect(context.Context, time.Duration) (Conn, error) {
+	n.conns.Add(1)
+	return pipelinedConn{"pipelined", n}, nil
+}
+
+func (c pipelinedConn) Pipelines() bool { return !c.node.writing.Load() }
 
 func (c pipelinedConn) Send(ctx context.Context, flight []*Op) error {
 	c.grantingConn.Send(ctx, flight)
-	return c.send(flight)
+	return c.node.send(flight)
+}
+
+// newMeteredLocker returns a Locker on one node, whose flights take the time that delay
+// returns. load records their peak.
+func newMeteredLocker(t *testing.T, delay func(flight []*Op) time.Duration) (l *Locker, n *pipelinedNode, load *distantNode) {
+	load = new(distantNode)
+	n = newPipelinedNode(func(flight []*Op) error {
+		load.add(1, len(flight))
+		defer load.add(-1, -len(flight))
+		time.Sleep(delay(flight))
+		return nil
+	})
+	l = newLocker(t, []Node{n}, Config{})
+	cycle(t, l, "first")
+	return l, n, load
 }
 
 func TestFlightsToSlowNodeHaveBoundedRate(t *testing.T) {
@@ -130,20 +153,54 @@ func TestFlightsToSlowNodeHaveBoundedRate(t *testing.T) {
 		160 * time.Millisecond: 10 * time.Millisecond,
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			var load distantNode
-			l := newLocker(t, []Node{pipelinedNode{"slow", func(flight []*Op) error {
-				load.add(1, len(flight))
-				defer load.add(-1, -len(flight))
-				time.Sleep(latency)
-				return nil
-			}}}, Config{})
-			cycle(t, l, "first")
+			l, _, load := newMeteredLocker(t, func([]*Op) time.Duration { return latency })
 			lockAtRandom(t, l, 2000, 500*time.Microsecond)
 			if got, want := load.add(0, 0).flights, int(latency/gap); got < want || got > want+1 {
 				t.Errorf("%v per flight: got a peak of %d flights, want about %d", latency, got, want)
 			}
 		})
 	}
+}
+
+func TestNoCallFollowsUnfinishedWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, n, load := newMeteredLocker(t, func([]*Op) time.Duration { return 40 * time.Millisecond })
+		n.writing.Store(true)
+		lockAtRandom(t, l, 100, time.Millisecond)
+		if got := load.add(0, 0).flights; got != 1 {
+			t.Errorf("got a peak of %d flights, want 1", got)
+		}
+	})
+}
+
+func TestLoadOnSlowNodeGrowsOnlyIfLatencyDoesNot(t *testing.T) {
+	const fullFlight = 220 * time.Millisecond // a reply is overdue after 250 ms
+	t.Run("delay", func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
+			l, _, load := newMeteredLocker(t, func([]*Op) time.Duration { return fullFlight })
+			lockAtRandom(t, l, 10000, 200*time.Microsecond)
+			if got := load.add(0, 0).operations; got != lane.MaxOutstanding {
+				t.Errorf("got a peak of %d operations, want %d", got, lane.MaxOutstanding)
+			}
+		})
+	})
+	t.Run("throughput", func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
+			var mu sync.Mutex // guards busyUntil
+			var busyUntil time.Time
+			l, n, load := newMeteredLocker(t, func(flight []*Op) time.Duration {
+				mu.Lock()
+				defer mu.Unlock()
+				delay := max(0, time.Until(busyUntil)) + fullFlight*time.Duration(len(flight))/lane.MaxFlight
+				busyUntil = time.Now().Add(delay)
+				return delay
+			})
+			lockAtRandom(t, l, 4000, 100*time.Microsecond)
+			if got := load.add(0, 0).operations; got > 3*lane.MaxFlight || n.conns.Load() != 1 {
+				t.Errorf("got a peak of %d operations on %d connections, want at most %d on one", got, n.conns.Load(), 3*lane.MaxFlight)
+			}
+		})
+	})
 }
 
 // A slowReceiver delays the goroutine that delivers its reply.
@@ -156,7 +213,7 @@ func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards ran
 		var ran []OpKind  // on the key "k"
-		l := runLane(t, pipelinedNode{"n", func(flight []*Op) (err error) {
+		l := runLane(t, newPipelinedNode(func(flight []*Op) (err error) {
 			mu.Lock()
 			for _, op := range flight {
 				if op.Key != "k" {
@@ -171,7 +228,7 @@ func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(100 * time.Millisecond)
 			return err
-		}}, clock.NewSkewed(1), time.Second)
+		}), clock.NewSkewed(1), time.Second)
 		submit := func(op Op, g *lane.Grant, r lane.Receiver) {
 			if err := l.Submit(&lane.Call{Op: &op, Grant: g, Receiver: r}, l.Clock.Now()); err != nil {
 				t.Fatal(err)

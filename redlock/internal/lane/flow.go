@@ -15,6 +15,7 @@ import (
 //   - While those are late, further flights may follow them (followerGap, followerRoom).
 //     Otherwise a node that has become slow would take two round trips per call, and a lost
 //     packet would stall the lane for 200 ms: TCP repeats it early only if another follows.
+//     They carry more operations only as long as that does not raise the latency (window).
 //
 // Shedding, from the mildest measure to the strongest:
 //   - A waiter's release is sent only if one of its acquires was (waiterSet).
@@ -119,7 +120,7 @@ func (l *Lane) followerRoom(now clock.Instant) int {
 	case overdue && l.followers < maxNudges:
 		return min(1, l.capacityLeft())
 	case !overdue && l.Latency() >= slowLatency:
-		return l.capacityLeft()
+		return min(l.capacityLeft(), max(0, l.window.size()-l.callsInFlight))
 	}
 	return 0
 }

@@ -237,7 +237,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
 	silence := now.Lower(oldest)
-	if l.followers > 0 {
+	if l.followers > 0 || !l.distance.far { // a nearby node's flight may have been sent behind followers
 		silence = min(silence, l.sinceStart(now)-l.repliedAt)
 	}
 	return oldest, min(limit-silence, usual)

@@ -158,3 +158,19 @@ func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestConnPipelinesOnlyBetweenWrites(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		here, there := net.Pipe()
+		defer there.Close()
+		c := &redisConn{socket: newHandshakeConn(here), limit: time.Minute}
+		go c.Send(t.Context(), flighttest.Of(flighttest.Acquire("k", "t", time.Hour)))
+		synctest.Wait()
+		during := c.Pipelines()
+		go io.Copy(io.Discard, there)
+		synctest.Wait()
+		if after := c.Pipelines(); during || !after {
+			t.Errorf("got %t during the write and %t while awaiting the reply, want false and true", during, after)
+		}
+	})
+}
