@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
@@ -200,6 +202,75 @@ func TestLoadOnSlowNodeGrowsOnlyIfLatencyDoesNot(t *testing.T) {
 				t.Errorf("got a peak of %d operations on %d connections, want at most %d on one", got, n.conns.Load(), 3*lane.MaxFlight)
 			}
 		})
+	})
+}
+
+// Replies keep arriving, but a new connection would be fast.
+func TestConnectionThatDegradesIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var lag atomic.Int64
+		l, n, _ := newMeteredLocker(t, func([]*Op) time.Duration { return time.Duration(lag.Load()) })
+		lag.Store(int64(200 * time.Millisecond))
+		time.AfterFunc(2*time.Second, func() { lag.Store(int64(300 * time.Millisecond)) })
+		replaced := make(chan bool)
+		time.AfterFunc(3*time.Second, func() { replaced <- n.conns.Load() > 1 })
+		lockAtRandom(t, l, 400, 10*time.Millisecond)
+		if !<-replaced {
+			t.Error("the connection was kept")
+		}
+	})
+}
+
+// Such calls would fail anyway, and hold up later ones once the node recovers.
+func TestNoCallFollowsOnNodeThatIsTooSlow(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		lag := l.nodeTimeout * 6 / 5
+		setLag(mem[2:], lag)
+		acquire(t, l, "slow")
+		time.Sleep(2 * lag)
+		acquire(t, l, "late")
+		time.Sleep(time.Millisecond)
+		acquire(t, l, "queued")
+		time.Sleep(lag / 2)
+		if got := mem[2].Asked(); got != 2 {
+			t.Errorf("the node got %d operations, want 2", got)
+		}
+	})
+}
+
+// A laggingConn sleeps in each Write and Read.
+type laggingConn struct {
+	net.Conn
+	lag *atomic.Int64
+}
+
+func (c laggingConn) Write(b []byte) (int, error) {
+	time.Sleep(time.Duration(c.lag.Load()))
+	return c.Conn.Write(b)
+}
+
+func (c laggingConn) Read(b []byte) (int, error) {
+	defer func() { time.Sleep(time.Duration(c.lag.Load())) }()
+	return c.Conn.Read(b)
+}
+
+// A flight waits for another's write. If that stopped virtual time, this test would hang.
+func TestDialerMayAddDelayInBubble(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o := respOptions(newRespServer(t, respfake.Options{}), 0)
+		dial, lag := o.Dialer, new(atomic.Int64)
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := dial(ctx, network, addr)
+			return laggingConn{c, lag}, err
+		}
+		l := newLocker(t, []Node{Redis(o)}, Config{DurableNodes: true})
+		cycle(t, l, "first")
+		lag.Store(int64(22 * time.Millisecond))
+		lockAtRandom(t, l, 20, time.Millisecond)
+		lag.Store(0)
 	})
 }
 

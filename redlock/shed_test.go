@@ -90,6 +90,22 @@ func TestSlowNodeMissesAcquiresAfterThirdOfTTL(t *testing.T) {
 	})
 }
 
+// The node misses a third of the renewals, but must not miss those of one lease repeatedly.
+func TestSlowNodeKeepsKeysOfRenewedLeases(t *testing.T) {
+	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
+		const n = 6000
+		for i := range n {
+			acquire(t, l, fmt.Sprint(i)).KeepAlive()
+			time.Sleep(l.ttl / 3 / n)
+		}
+		setLag(mem[2:], 400*time.Millisecond)
+		time.Sleep(3 * l.ttl)
+		if got := len(mem[2].Keys()); got != n {
+			t.Errorf("the node has %d of %d keys", got, n)
+		}
+	})
+}
+
 func TestSlowNodeGetsEveryNeededRelease(t *testing.T) {
 	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
 		leases := acquireMany(t, l, 6000)

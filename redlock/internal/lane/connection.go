@@ -140,6 +140,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	restarted := l.lastPeer.RunID != peer.RunID
 	l.replaceLink(previous, restarted, now)
 	l.distance = distance{roundTrip: peer.RoundTrip, far: peer.RoundTrip >= farLatency}
+	l.window = window{}
 	l.latency.Store(int64(peer.RoundTrip))
 	unidentified := peer.ID == 0 || peer.RunID == ""
 	killFailed := !restarted && previous == unkillable

@@ -115,11 +115,13 @@ func (l *Lane) followerRoom(now clock.Instant) int {
 	if !l.needsFollower(now) || l.followerGap(now) > 0 {
 		return 0
 	}
-	overdue := l.oldestFlightAge(now) > 2*l.Latency()
+	latency := l.Latency()
+	overdue := l.oldestFlightAge(now) > 2*latency
+	slowButInTime := slowLatency <= latency && latency <= l.Late
 	switch {
 	case overdue && l.followers < maxNudges:
 		return min(1, l.capacityLeft())
-	case !overdue && l.Latency() >= slowLatency:
+	case !overdue && slowButInTime:
 		return min(l.capacityLeft(), max(0, l.window.size()-l.callsInFlight))
 	}
 	return 0
@@ -198,7 +200,10 @@ func (l *Lane) dropStale(now clock.Instant) {
 		// A renewal restores a missing key. Dropping calls sooner would cost leases that the
 		// node can carry.
 		renewalDue := waited > max(l.Stall, c.Op.TTL/3)
-		if renewalDue || c.Grant.unwanted {
+		// Renewals are periodic, so the same leases could otherwise miss all of them.
+		lastChance := c.Op.Kind == node.OpExtend && c.Grant.expiresSoon(l.sinceStart(now))
+		stale := renewalDue && !lastChance
+		if stale || c.Grant.unwanted {
 			l.dequeue(c)
 		}
 	}

@@ -93,6 +93,12 @@ func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.acquireLi
 // flight, or got no reply on a connection that has not been killed or replaced.
 func (g *Grant) isUnread() bool { return g.maySetLater() && g.acquireLink.fate == open }
 
+// expiresSoon reports whether the node may have the key, but for less than half of its TTL.
+func (g *Grant) expiresSoon(now time.Duration) bool {
+	left := g.since + g.ttl - now
+	return g.state == maybeSet && 0 < left && left < g.ttl/2
+}
+
 // latestExpiry returns the time by which the key will have expired. The bound
 // does not hold while isUnread reports true.
 func (g *Grant) latestExpiry(d clock.Drift) time.Duration {

@@ -215,9 +215,9 @@ func (l *Lane) wakeStallWatcher() { signal(l.stallWake) }
 //
 // A reply is overdue after half of the callers' node timeout or after the
 // duration usual, whichever is longer. Until the connection has completed a
-// flight, it is kept for at least BarredPause, because the node may just be slow. While there
-// are followers, the time counts from the latest reply: on a node with little throughput, a
-// flight also waits for those before it, and resending them would add to the load.
+// flight, it is kept for at least BarredPause, because the node may just be slow. If followers
+// have raised the load above MaxFlight, the time counts from the latest reply: on a node with
+// little throughput, a flight also waits for those before it, and resends would add to the load.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -237,7 +237,8 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
 	silence := now.Lower(oldest)
-	if l.followers > 0 || !l.distance.far { // a nearby node's flight may have been sent behind followers
+	followed := l.followers > 0 || !l.distance.far // a nearby node has no other source of load
+	if followed && l.flights[0].load > MaxFlight {
 		silence = min(silence, l.sinceStart(now)-l.repliedAt)
 	}
 	return oldest, min(limit-silence, usual)

@@ -83,7 +83,9 @@ func (s scriptedSocket) Write(b []byte) (int, error) { return len(b), nil }
 func scriptedConn(t *testing.T, replies string) *redisConn {
 	here, there := net.Pipe()
 	t.Cleanup(func() { there.Close() })
-	return &redisConn{socket: newHandshakeConn(scriptedSocket{here, strings.NewReader(replies)}), limit: time.Minute, mode: lockmode.Strict}
+	c := newRedisConn(scriptedSocket{here, strings.NewReader(replies)}, time.Minute)
+	c.mode = lockmode.Strict
+	return c
 }
 
 func acquireAndExtend() []*node.Op {

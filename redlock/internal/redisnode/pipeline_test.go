@@ -38,7 +38,7 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		socket := &tornSocket{Conn: here}
-		c := &redisConn{socket: newHandshakeConn(socket), limit: time.Second}
+		c := newRedisConn(socket, time.Second)
 		var sends sync.WaitGroup
 		var flights [3][]*node.Op
 		var errs [3]error
@@ -68,7 +68,7 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 func TestSendReadsRepliesDuringWrite(t *testing.T) {
 	here, there := net.Pipe() // unbuffered
 	defer there.Close()
-	c := &redisConn{socket: newHandshakeConn(here), limit: time.Minute}
+	c := newRedisConn(here, time.Minute)
 	read := func(n int) {
 		if _, err := io.ReadFull(there, make([]byte, n)); err != nil {
 			t.Error(err)
@@ -104,7 +104,7 @@ func TestSendStopsReadingAfterProtocolError(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		go io.Copy(io.Discard, there)
-		c := &redisConn{socket: newHandshakeConn(here), limit: time.Second}
+		c := newRedisConn(here, time.Second)
 		first, second := flighttest.Of(flighttest.Acquire("a", "t", time.Hour)), flighttest.Of(flighttest.Acquire("b", "t", time.Hour))
 		var wg sync.WaitGroup
 		for _, flight := range [][]*node.Op{first, second} {
@@ -163,7 +163,7 @@ func TestConnPipelinesOnlyBetweenWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
-		c := &redisConn{socket: newHandshakeConn(here), limit: time.Minute}
+		c := newRedisConn(here, time.Minute)
 		go c.Send(t.Context(), flighttest.Of(flighttest.Acquire("k", "t", time.Hour)))
 		synctest.Wait()
 		during := c.Pipelines()

@@ -145,7 +145,10 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	}
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, mode: n.mode, flagKey: n.flagKey, discovery: n.discovery}
+	c := newRedisConn(socket, limit)
+	c.mode = n.mode
+	c.flagKey = n.flagKey
+	c.discovery = n.discovery
 	c.opts = opts
 	c.addr = opts.Addr
 	c.keys = n.keys

@@ -10,6 +10,13 @@ import (
 // fits a full flight with keys of typical length.
 const largestRequest = 1 << 18
 
+// A writeLock is a mutex of capacity 1. Waiting for a sync.Mutex would stop the clock of a
+// user's synctest bubble, in which the holder may be sleeping in a Dialer's Write.
+type writeLock chan struct{}
+
+func (l writeLock) Lock()   { l <- struct{}{} }
+func (l writeLock) Unlock() { <-l }
+
 // useRawSocket makes c use a rawSocket if its connection supports one. It must be
 // called before the first read.
 func (c *redisConn) useRawSocket() {

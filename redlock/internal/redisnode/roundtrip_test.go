@@ -24,7 +24,7 @@ func onSockets(t *testing.T, test func(*testing.T, socketPair)) {
 	for _, network := range []string{"tcp", "unix"} {
 		t.Run(network, func(t *testing.T) {
 			client, server := dialPair(t, network)
-			c := &redisConn{socket: newHandshakeConn(client), limit: time.Minute}
+			c := newRedisConn(client, time.Minute)
 			c.useRawSocket()
 			test(t, socketPair{c, server})
 		})
