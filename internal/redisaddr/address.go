@@ -173,6 +173,9 @@ func sanitizeError(err error) error {
 		}
 		return errors.New("unsupported URL option")
 	}
+	if strings.HasSuffix(cause, " duration") {
+		cause += ": the units are ms, s, m and h"
+	}
 	return errors.New(cause)
 }
 

@@ -16,6 +16,7 @@ var (
 	urlStart      = regexp.MustCompile(urlStartPattern)
 	nextURL       = regexp.MustCompile(`[\s,;]` + urlStartPattern)
 	bracketedHost = regexp.MustCompile(`^\[[\w:.%-]+\]`)
+	assignment    = regexp.MustCompile(`^(?:export\s+)?[A-Z_][A-Z\d_]*\s*=`)
 	commentStart  = regexp.MustCompile(`(?:^|\s)#`)
 	// openCredential matches a URL that ends in the value of a credential option.
 	openCredential = regexp.MustCompile(`[?&](?:username|password)=[^&]*$`)
@@ -31,6 +32,8 @@ func readList(list string) ([]string, error) {
 		return nil, err
 	case text == "" && strings.Contains(list, "#"):
 		return nil, errors.New("only comments and no address: a comment extends to the end of its line")
+	case assignment.MatchString(text):
+		return nil, errors.New("starts with a variable's name, as in REDLOCK_NODES=: give only the addresses after the =")
 	case strings.HasPrefix(text, "{"):
 		return nil, errors.New(`unexpected {: want addresses or a JSON array such as ["a:6379", "b:6379"], not an object`)
 	case strings.HasPrefix(text, "[") && !bracketedHost.MatchString(text):
@@ -105,6 +108,8 @@ func splitJSON(text string) (entries []string, err error) {
 	switch syntax, malformed := errors.AsType[*json.SyntaxError](err); {
 	case malformed && !strings.Contains(text, "]"):
 		return nil, errors.New("missing ] after a JSON array or an IPv6 address")
+	case malformed && curlyQuote.MatchString(text):
+		return nil, errors.New("JSON array has a curly quotation mark, as from a word processor: " + want)
 	case malformed && !strings.Contains(text, `"`):
 		return nil, errors.New("JSON array has no double quotes, which a shell may have removed, or is a YAML list: " + want)
 	case malformed:
