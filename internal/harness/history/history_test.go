@@ -61,6 +61,8 @@ func TestBadHistoriesAreFound(t *testing.T) {
 		{"the same holder twice", []Hold{
 			hold(1, "k", 1*ms, 5*ms), hold(1, "k", 2*ms, 3*ms),
 		}, [][2]int{{1, 1}}},
+		{"the same holder twice from one instant", []Hold{hold(1, "k", 1*ms, 3*ms), hold(1, "k", 1*ms, 2*ms)}, [][2]int{{1, 1}}},
+		{"the same holder for an instant", []Hold{hold(1, "k", 1*ms, 3*ms), hold(1, "k", 2*ms, 2*ms)}, [][2]int{{1, 1}}},
 		{"one of many keys", []Hold{
 			hold(1, "a", 1*ms, 2*ms), hold(2, "b", 1*ms, 5*ms), hold(3, "a", 2*ms, 3*ms),
 			hold(4, "b", 4*ms, 5*ms), hold(5, "c", 1*ms, 9*ms),
@@ -117,6 +119,9 @@ func TestGoodHistoriesAreClean(t *testing.T) {
 		{"one after the other", []Hold{hold(1, "k", 1*ms, 2*ms), hold(2, "k", 3*ms, 4*ms)}, 1},
 		{"acquired at the instant of release", []Hold{
 			hold(2, "k", 2*ms, 3*ms), hold(1, "k", 1*ms, 2*ms),
+		}, 1},
+		{"one holder's leases within a tick of the clock", []Hold{
+			hold(1, "k", 1*ms, 1*ms), hold(1, "k", 1*ms, 1*ms), hold(1, "k", 1*ms, 2*ms),
 		}, 1},
 		{"different keys at the same time", []Hold{hold(1, "a", 1*ms, 9*ms), hold(2, "b", 1*ms, 9*ms)}, 2},
 		{"readers between writers", []Hold{

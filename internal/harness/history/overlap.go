@@ -90,7 +90,7 @@ func sweep(holds []*Hold) (overlaps []Overlap) {
 		if h.Shared {
 			rival = exclusive
 		}
-		if h.Acquired < rival.end {
+		if h.Acquired < rival.end && !rival.follows(h) {
 			overlaps = append(overlaps, Overlap{*rival.hold, *h})
 		}
 		end, _ := h.end()
@@ -108,4 +108,11 @@ func sweep(holds []*Hold) (overlaps []Overlap) {
 type span struct {
 	hold *Hold
 	end  time.Duration
+}
+
+// follows reports whether s is a later lease of h's holder. A coarse clock gives two such
+// leases the same start, and the longer one is then sorted first.
+func (s span) follows(h *Hold) bool {
+	end, _ := h.end()
+	return s.hold.Holder == h.Holder && end <= s.hold.Acquired
 }

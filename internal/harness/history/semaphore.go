@@ -44,7 +44,8 @@ func sweepSemaphore(holds []*Hold) (overflows []Overflow) {
 		if h.empty() {
 			continue
 		}
-		if len(last) == limit && h.Acquired < last[0].end {
+		full := len(last) == limit && h.Acquired < last[0].end
+		if full && !slices.ContainsFunc(last, func(s span) bool { return s.follows(h) }) {
 			overflows = append(overflows, Overflow{*h, limit, *last[0].hold})
 		}
 		end, _ := h.end()

@@ -32,6 +32,7 @@ func TestSemaphoreOverflowsAreFound(t *testing.T) {
 		{"after a short hold", []Hold{
 			slot(1, 2, 1*ms, 9*ms), slot(2, 2, 2*ms, 3*ms), slot(3, 2, 4*ms, 9*ms), slot(4, 2, 5*ms, 6*ms),
 		}, []int{4}},
+		{"within a tick of the clock", []Hold{slot(1, 2, 1*ms, 9*ms), slot(2, 2, 2*ms, 2*ms), slot(2, 2, 2*ms, 3*ms)}, nil},
 		{"largest limit applies", []Hold{slot(1, 2, 1*ms, 9*ms), slot(2, 1, 2*ms, 9*ms)}, nil},
 		{"separate semaphores", []Hold{slot(1, 1, 1*ms, 9*ms), other}, nil},
 	} {
