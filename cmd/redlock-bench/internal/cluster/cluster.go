@@ -235,7 +235,7 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 		d, err := c.NewMasterClient(ctx, all[i], key)
 		if err == nil {
 			defer d.Close()
-			err = d.Del(ctx, key).Err()
+			err = checkDeleted(ctx, d, d.Del(ctx, key).Err(), key)
 		}
 		if err != nil {
 			return fmt.Errorf("key %s may be left on %s; delete it by hand: %w", key, all[i], err)

@@ -10,7 +10,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -79,5 +81,24 @@ func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, l
 			tokens[lock] = values[i].Val()
 		}
 	}
-	return tokens, deleted.Err()
+	return tokens, checkDeleted(ctx, d, deleted.Err(), keys...)
+}
+
+// checkDeleted returns err, the result of deleting keys from d, or nil if none of them
+// exists. A server that rejects writes, such as a replica, may never have had them.
+func checkDeleted(ctx context.Context, d nodes.Direct, err error, keys ...string) error {
+	if _, rejected := errors.AsType[redis.Error](err); !rejected {
+		return err
+	}
+	for range 10 { // a replica's master may be deleting them
+		values, readErr := d.MGet(ctx, keys...).Result()
+		if readErr != nil {
+			break
+		}
+		if !slices.ContainsFunc(values, func(v any) bool { return v != nil }) {
+			return nil
+		}
+		clock.Sleep(ctx, clock.System{}, 50*time.Millisecond)
+	}
+	return err
 }

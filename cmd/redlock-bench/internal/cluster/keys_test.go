@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -53,6 +54,22 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 			if slices.Contains(locks, test.key) != test.isLock || slices.Contains(auxiliary, test.key) == test.isLock {
 				t.Errorf("%s: got locks %q and auxiliary keys %q, want lock = %t", test.key, locks, auxiliary, test.isLock)
 			}
+		}
+	}
+}
+
+func TestDeletionOnReplicaFailsOnlyIfKeyIsLeft(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	clitest.SetKey(t, clients[0], "left:"+keyname.Marker, "1", 0)
+	clitest.SetKey(t, clients[0], keyname.Counter("left:k"), "1", 0)
+	if err := clients[0].Do(t.Context(), "replicaof", "127.0.0.1", clients[0].ConfigGet(t.Context(), "port").Val()["port"]).Err(); err != nil {
+		t.Fatal(err)
+	}
+	c := &Cluster{URLs: urls}
+	for prefix, want := range map[string]int{"left:": 1, "none:": 0} {
+		_, locks := c.DeleteLocks(t.Context(), make([]NodeState, len(urls)), prefix, []string{"k"})
+		if markers := c.DeleteMarkers(t.Context(), prefix); len(locks) != want || len(markers) != want {
+			t.Errorf("%s got %v and %v, want %d errors each", prefix, locks, markers, want)
 		}
 	}
 }

@@ -144,6 +144,16 @@ func TestCompetitionNamesNodeThatItCannotClean(t *testing.T) {
 	wantText(t, text.String(), "cleanup failed: keys may be left on "+urls[0], "FAILED")
 }
 
+func TestCompetitionNeedsNoCleanupOnNodeThatRejectsWrites(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	if err := clients[0].ConfigSet(t.Context(), "min-replicas-to-write", "1").Err(); err != nil {
+		t.Fatal(err)
+	}
+	s, text := testSession(t, strings.Join(urls, ","), "-fenced", "-durable")
+	runCompetition(t, s)
+	wantText(t, text.String(), "clean", "cleanup failed")
+}
+
 func wantText(t *testing.T, text, present, absent string) {
 	t.Helper()
 	if !strings.Contains(text, present) || strings.Contains(text, absent) {
