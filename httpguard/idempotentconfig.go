@@ -103,7 +103,8 @@ type IdempotentConfig struct {
 	// The function is called once per entry in Schemes, with the original
 	// request and its body. If it calls the package's [Fingerprint], it may be
 	// called up to twice more per scheme, to compute the fingerprints that older
-	// versions may have stored for the request; see Upgrading.
+	// versions may have stored for the request; see Upgrading. Use body instead
+	// of r.Body, which only the first call can read.
 	Fingerprint func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error)
 
 	// Schemes lists the fingerprint schemes. New records use the first; an

@@ -42,11 +42,16 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 		return
 	}
 	defer removeUploads(r, r.MultipartForm)
+	buffered := r.Body.(*bufferedBody)
 	c := guardCall{guard: i.windowGuard, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
 	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
+	// A custom function may have read the body. One that replaces it decides what the handler reads.
+	if r.Body == buffered {
+		buffered.Reset(body)
+	}
 	i.runOrReplay(w, r, c, next)
 }
 

@@ -1,8 +1,10 @@
 package httpguard_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -199,6 +201,29 @@ func TestWindowedIdentity(t *testing.T) {
 			isOrder(t, record(s.handler, c.b), c.runs == 1)
 			s.wantRuns(c.runs)
 		})
+	}
+}
+
+func TestWindowedHandlerGetsBodyThatFingerprintRead(t *testing.T) {
+	for name, replaces := range map[string]bool{"reads": false, "peeks": true} {
+		cfg := forClicks
+		cfg.Fingerprint = func(s *fingerprint.Scheme, r *http.Request, _ []byte) (fingerprint.Print, error) {
+			start, err := io.ReadAll(io.LimitReader(r.Body, 5))
+			if replaces {
+				r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(start), r.Body))
+			}
+			return s.Sum(start), err
+		}
+		s := newService(t, cfg, idempotency.Config{})
+		var got []byte
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			got, _ = io.ReadAll(r.Body)
+			w.WriteHeader(http.StatusCreated)
+		}
+		record(s.handler, click())
+		if string(got) != `{"skuId":1}` {
+			t.Errorf("%s: the handler read %q", name, got)
+		}
 	}
 }
 
