@@ -1,6 +1,7 @@
 package redisstore_test
 
 import (
+	"context"
 	"os"
 	"regexp"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
 )
@@ -33,20 +35,23 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 		"cluster":  {cluster: true, extra: documented("On a Cluster, add `(.*?)`")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var addr string
+			var servers []*redis.Client
 			if test.cluster {
-				addr = member(t).Options().Addrs[0]
+				_, servers = cluster(t, 2)
 			} else {
-				addr = serve(t).Addr()
+				servers = append(servers, dial(t, serve(t).Addr()))
 			}
+			for _, s := range servers {
+				must(t, s.ConfigSet(t.Context(), "appendfsync", "no").Err())
+				must(t, s.ConfigSet(t.Context(), "appendonly", "yes").Err()) // Check requires it
+				must(t, s.ACLSetUser(t.Context(), "idem", strings.Fields(rules+" "+test.extra)...).Err())
+			}
+			addr := servers[0].Options().Addr
 			admin := redis.NewClient(&redis.Options{Addr: addr, DB: test.db, ReadTimeout: hang})
 			defer admin.Close()
-			must(t, admin.ConfigSet(t.Context(), "appendfsync", "no").Err())
-			must(t, admin.ConfigSet(t.Context(), "appendonly", "yes").Err()) // Check requires it
-			must(t, admin.ACLSetUser(t.Context(), "idem", strings.Fields(rules+" "+test.extra)...).Err())
 
 			client := redis.NewUniversalClient(&redis.UniversalOptions{
-				Addrs: []string{addr}, DB: test.db, IsClusterMode: test.cluster,
+				Addrs: []string{addr}, DB: test.db, IsClusterMode: test.cluster, ReadOnly: test.cluster,
 				Username: "idem", Password: "password", ContextTimeoutEnabled: true, ReadTimeout: hang,
 			})
 			defer client.Close()
@@ -56,6 +61,18 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 			store := redisstore.New(client, redisstore.Config{})
 			must(t, store.Check(t.Context()))
 			storetest.Run(t, storetest.Subject{Store: store, Elapse: elapse(admin), Forget: forget(admin)})
+			if !test.cluster {
+				return
+			}
+			_, _, err := guard(t, store, idempotency.Config{StoreTimeout: hang}).Do(t.Context(), idempotency.Request{Key: order, Fingerprint: "f"},
+				func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+					move(ctx, t, servers[0], servers[1], "idem:"+order.String(), false)
+					return idempotency.Result{}, nil
+				})
+			must(t, err)
+			if r, err := store.Get(t.Context(), order); err != nil || r.State != idempotency.StateSuccess {
+				t.Errorf("while the slot moves: got %+v, %v, want a completed record", r, err)
+			}
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,6 +94,11 @@ func testShardFault(t *testing.T, size int, f fault) {
 			began := client.Now()
 			must(t, c.MoveSlot(ctx, shard.Tag, c.nextMaster(used[i])))
 			l.lockThroughQuarantine(began)
+		}
+		for _, admin := range c.admin { // unlike the store, the lock does not follow a key that has moved
+			if denied := fmt.Sprint(admin.Do(ctx, "acl", "log", 100).Val()); strings.Contains(denied, "asking") {
+				t.Errorf("the documented ACL denied %s", denied)
+			}
 		}
 	} else {
 		for _, old := range c.Members()[:size] {
