@@ -32,15 +32,18 @@ func main() {
 		panic(err)
 	}
 	work := func(context.Context, *redlock.Lease) error { return nil }
-	leading, done := make(chan struct{}), make(chan error)
+	leading, limited, done := make(chan struct{}), make(chan bool, 1), make(chan error)
+	hung := func(ctx context.Context, _ *redlock.Lease) error { <-ctx.Done(); limited <- true; return ctx.Err() }
+	time.AfterFunc(time.Minute, func() { panic("the service hangs") })
 	go func() {
-		done <- runJobs(ctx, locker, work, func(ctx context.Context, _ *redlock.Lease) { close(leading); <-ctx.Done() })
+		done <- runJobs(ctx, locker, hung, func(ctx context.Context, _ *redlock.Lease) { close(leading); <-ctx.Done() })
 	}()
 	response := httptest.NewRecorder()
 	handle(locker, work)(response, httptest.NewRequest("POST", "/", nil))
 	fmt.Println("status", response.Code)
 	if response.Code != http.StatusServiceUnavailable {
 		<-leading
+		<-limited
 	}
 	stop()
 	fmt.Println("shutdown:", errors.Join(<-done, locker.Close(context.Background()), client.Close()))
@@ -58,6 +61,7 @@ func TestProductionGuideService(t *testing.T) {
 	}
 	program = strings.NewReplacer(
 		"Strict: true", "Strict: strict, BestEffort: !strict",
+		"time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))", "100*time.Millisecond", "50 * time.Minute", "time.Millisecond",
 		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
 	).Replace(program)
 	binary := buildProgram(t, program)
