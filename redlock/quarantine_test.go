@@ -694,6 +694,28 @@ func TestDuplicateAddressesShareOneVote(t *testing.T) {
 	}
 }
 
+// Two servers restart and exchange addresses, and the first name is briefly stale.
+func TestExchangedAddressesAdviseRestart(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		stale, late := &redirectableNode{name: "stale", at: mem[1]}, &redirectableNode{name: "late", at: mem[0]}
+		nodes[0], nodes[1] = stale, late
+		makeUnreachable(mem[0])
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
+		stale.set(mem[0])
+		late.set(mem[1])
+		time.Sleep(time.Minute)
+		const advice = "if the nodes' addresses have changed, this client needs a restart"
+		wantFindings(t, mustAudit(t, l), "stale", advice)
+		makeUnreachable(mem[2])
+		if text := mustLackQuorum(t, l, "k").Error(); !strings.Contains(text, "same server as stale") || !strings.Contains(text, advice) {
+			t.Error(text)
+		}
+	})
+}
+
 // A single server behind all three addresses, as in some test environments,
 // cannot form a quorum.
 func TestOneServerBehindThreeAddressesLacksQuorum(t *testing.T) {

@@ -158,6 +158,9 @@ func (r Rules) temporaryExclusion(a Answer, elected error) *exclusion {
 	keepsKeys := r.Durable && !a.peer().Volatile
 	if restarted && !keepsKeys && !r.BestEffort {
 		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
+		if !r.Strict { // the Locker may still be connected to another server
+			quarantined.Advice = protocol.EndsByItself + ", but " + protocol.AddressFix
+		}
 		return r.explainQuarantine(a, quarantined)
 	}
 	if a.Hung {

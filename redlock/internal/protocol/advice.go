@@ -41,6 +41,18 @@ func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 // a client cannot tell a first use from a loss of data.
 const EndsByItself = "this ends by itself"
 
+// AddressFix is advice for a client that may be connected to a node's former address. Only the
+// modes that allow failovers follow a host name.
+const AddressFix = "if the nodes' addresses have changed, this client needs a restart"
+
+// sameServerAdvice returns the end of the error for a second address of one server.
+func (r Rules) sameServerAdvice() string {
+	if r.mode().AllowsFailover() {
+		return ""
+	}
+	return " (" + AddressFix + ")"
+}
+
 // adviceFor returns the Advice for a quarantine of n.
 func (r Rules) adviceFor(n *member) string {
 	if n.otherMaxTTL == 0 {

@@ -161,7 +161,7 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	for j := range e.nodes {
 		if e.nodes[j].server == p.RunID && e.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
 			n.barred = true
-			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes"}
+			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes" + e.rules.sameServerAdvice()}
 		}
 	}
 	n.server, n.slot = p.RunID, p.Slot
