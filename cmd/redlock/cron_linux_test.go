@@ -15,7 +15,9 @@ import (
 
 func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 	clitest.RequireStrict(t)
-	if version, _ := exec.Command("timeout", "--version").Output(); !strings.Contains(string(version), "GNU") {
+	version, _ := exec.Command("timeout", "--version").Output()
+	before91 := regexp.MustCompile(`coreutils\) (8\.|9\.0\b)`)
+	if !strings.Contains(string(version), "GNU") {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("needs GNU timeout")
 		}
@@ -32,13 +34,16 @@ func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 	for i, entry := range entries {
 		line := "exec " + strings.Replace(entry[1], "-at-least 5m", "-at-least 100ms", 1) + " -max-ttl 2m -- "
 		t.Run(fmt.Sprint(i, " exits with 0 on SIGTERM"), func(t *testing.T) {
-			newHost(t).checkHungJob(line, "exit 0", 124, "sending signal TERM")
+			newHost(t).checkHungJob(line, "sleep 0.1 && echo cleaned; exit 0", 124, "sending signal TERM", "cleaned")
 		})
 		t.Run(fmt.Sprint(i, " ignores SIGTERM"), func(t *testing.T) {
 			if testing.Short() {
 				t.Skip("slow") // the lock must expire
 			}
-			const killed = -1 // timeout kills its own process group
+			killed := 137
+			if before91.Match(version) {
+				killed = 124
+			}
 			newHost(t).checkHungJob(strings.Replace(line, "-k 5m", "-k 0.1s", 1), "", killed, "sending signal KILL")
 		})
 	}
@@ -46,14 +51,16 @@ func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 
 // checkHungJob appends a job that hangs, with the given trap for SIGTERM, to a crontab's
 // command. It checks the status and output at the limit, and that another host runs the job.
-func (h *host) checkHungJob(line, trap string, status int, output string) {
+func (h *host) checkHungJob(line, trap string, status int, outputs ...string) {
 	h.check("redlock init -max-ttl 2m", 0, "locks can be acquired")
 	h.write("job", `trap "" ALRM; trap "`+trap+`" TERM; echo $$ >pid; `+linger)
 	hung := h.start(line + "sh job")
 	pid := h.awaitNumber("pid")
 	// SIGALRM is how timeout's timer expires. A short limit could end before the job began.
 	hung.signal(syscall.SIGALRM)
-	hung.check(status, output)
+	for _, output := range outputs {
+		hung.check(status, output)
+	}
 	h.awaitState(pid, 'Z')
 	poll.Until(h, "a run on another host", func() bool {
 		h.check(line+`sh -c 'echo ran >log'`, 0, "")

@@ -10,8 +10,10 @@ import (
 	"embed"
 	"fmt"
 	"os"
+	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
@@ -42,6 +44,9 @@ func main() {
 	}
 	// NewConsole changes signal dispositions, which exec's command would inherit.
 	logging.Disable()
+	// Dying at a message to a closed stderr would waste a tick that is already taken. Unlike an
+	// ignored signal, a caught one is not inherited.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	os.Exit(program.Run(args, cli.Console{Program: programName, Stdout: os.Stdout, Stderr: os.Stderr}))
 }
 
