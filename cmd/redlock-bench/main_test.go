@@ -65,7 +65,7 @@ func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 var bench = clitest.Program{Name: programName, Main: execute}
 
 func TestCommands(t *testing.T) {
-	expand := strings.NewReplacer("ADDR", deadNode(t)).Replace
+	expand := strings.NewReplacer("ADDR", deadNode(t), "''", "").Replace
 	for _, test := range []struct {
 		args   string
 		status int
@@ -128,10 +128,22 @@ func TestCommands(t *testing.T) {
 		{"drill -nodes redis://:hunter2@ADDR", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
 		{"drill redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"drill -nodes spawn:3 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
+		{"'' -nodes redis://ADDR", 1, "", "0 of 1 nodes reachable"},
+		{"run -c 4 '' -nodes redis://ADDR", 1, "", "0 of 1 nodes reachable"},
+		{"compare '' -reps 0", 2, "", "for flag -reps"},
+		{"drill '' -fault majority", 2, "", "write -preset majority"},
+		{"drill -preset kill:1@1s", 2, "", "pass a schedule with -fault"},
+		{"drill -fault kill:n1,n2@1s", 2, "", "as in n1+n2"},
+		{"drill -fault kill:1@1sec", 2, "", "the units are"},
+		{"drill -fault kill:n1@1s -fault kill:n2@2s -d 2s", 2, "", "only the last one applies: separate the values with commas, as in -fault kill:n1@1s,kill:n2@2s\n" +
+			`redlock-bench: flag -fault: "kill:n2@2s"`},
+		{"compare -with redsync -with redislock -c 1 -c 2 -svg -", 2, "", "as in -with redsync,redislock"},
+		{"-rtt 1ms -rtt 2ms -nodes ADDR", 2, "", "as in -rtt 1ms,2ms"},
+		{"-rtt 1msec", 2, "", "the units are"},
 		{"-nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 		{"run -nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 	} {
-		stdout, stderr, status := bench.Run(strings.Fields(expand(test.args))...)
+		stdout, stderr, status := bench.Run(strings.Split(expand(test.args), " ")...)
 		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, expand(test.stderr)) ||
 			test.stdout == "" && stdout != "" || strings.Contains(stdout+stderr, "hunter2") {
 			t.Errorf("%q: exit status %d, want %d\nstdout:\n%s\nstderr:\n%s", test.args, status, test.status, stdout, stderr)

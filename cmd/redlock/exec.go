@@ -26,6 +26,7 @@ const closeTimeout = 250 * time.Millisecond
 // execCommand implements the exec command.
 func execCommand(args []string, c cli.Console) (int, error) {
 	s, err := parseExec(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

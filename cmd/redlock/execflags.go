@@ -32,6 +32,7 @@ type execSettings struct {
 	verbose    bool
 	key        string
 	command    []string
+	warnings   cli.Warnings
 }
 
 // minTTL leaves time to renew a lock, and to stop the command if that fails.
@@ -70,7 +71,8 @@ func parseExec(args []string) (s execSettings, err error) {
 		args, s.command = args[:i], args[i+1:]
 	}
 	var hasKey bool
-	switch s.key, hasKey, err = cli.ParseFlagsAndKey(fs, args); {
+	s.key, hasKey, s.warnings, err = cli.ParseFlagsAndKey(fs, args)
+	switch {
 	case errors.Is(err, cli.ErrDetachedBool) && len(s.command) == 0: // the "value" may be the key
 		return s, errExecSyntax
 	case err != nil:

@@ -126,3 +126,43 @@ func TestDoctorDoesNotTakeFlagForFileName(t *testing.T) {
 		t.Errorf("got files %v, %v", files, err)
 	}
 }
+
+func TestArgumentsAsScriptsWriteThem(t *testing.T) {
+	t.Setenv(cli.NodesEnv, "unix://"+filepath.Join(t.TempDir(), "missing"))
+	for _, test := range []struct {
+		args   string // two spaces enclose an empty argument
+		status int
+		want   string
+		warns  bool
+	}{
+		{"doctor  -strict   -max-ttl 5s ", 3, "MaxTTL 5s, strict", false},
+		{" doctor -prefix  -strict", 3, "MaxTTL 30s, TTL 10s, strict", false},
+		{"doctor  stray", 2, "unexpected argument", false},
+		{"doctor --  -max-ttl 5s", 3, "MaxTTL 30s", true},
+		{"locks  -strict -best-effort", 2, "cannot be combined", false},
+		{"version  -strict -best-effort", 2, "cannot be combined", false},
+		{"help  exec ", 0, "Usage: redlock exec", false},
+		{"init -best-effort -unused  -prefix p:", 0, "nothing was written", false},
+		{"init  -unused", 2, "-unused follows an empty argument", false},
+		{" init -unused", 2, "-unused follows an empty argument", false},
+		{"free  k -yes", 2, "want one key", true},
+		{" free k -yes", 2, "an empty argument counts as a key", true},
+		{"exec k  -- ./missing", 2, "want one KEY", true},
+
+		{"exec -prefix -strict k -- ./missing", exitNotFound, "flag -prefix takes -strict as its value", true},
+		{"exec k --prefix --nodes=u:hunter2@h -- ./missing", exitNotFound, "write -prefix=--nodes=...", true},
+		{"exec -prefix=-strict -ttl 1s -ttl 2s k -- ./missing -prefix -strict", exitNotFound, "", false},
+		{"exec -prefix -other k -- ./missing", exitNotFound, "", false},
+		{"free -prefix -yes k", 1, "takes -yes as its value", true},
+		{"init -best-effort -prefix -unused", 0, "takes -unused as its value", true},
+		{"doctor -nodes -strict", 2, "takes -strict as its value", true},
+		{"locks -match a -match b -nodes h", 2, "only the last one applies: run the command once for each", true},
+		{"locks -match a -match a -nodes h", 2, "", false},
+		{"doctor -ttl 30sec", 2, "the units are ms, s, m, h and d", false},
+	} {
+		text := inProcess.Check(t, test.status, test.want, strings.Split(test.args, " ")...)
+		if strings.Contains(text, "redlock: warning:") != test.warns || strings.Contains(text, "hunter2") {
+			t.Errorf("%q: got %q, want warning = %t and no password", test.args, text, test.warns)
+		}
+	}
+}

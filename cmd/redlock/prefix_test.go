@@ -30,6 +30,7 @@ func TestExecWarnsOfPrefixOnStandardError(t *testing.T) {
 		t.Errorf("got the output %q, want only the command's", got)
 	}
 	h.check("redlock exec -best-effort -prefix 'lock: ' k -- redlock locks", 0, "\n'lock: k' ")
+	h.check("redlock exec -best-effort -prefix $P -strict k -- redlock locks", 0, "-strictk") // the value is kept
 }
 
 func TestExecWarnsOfCarriageReturnAndKeepsKey(t *testing.T) {

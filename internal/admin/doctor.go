@@ -53,9 +53,11 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	configflag.Define(fs, &s.Config, minTTL)
 	cli.DurationFlag(fs, &s.NodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	cli.FileFlag(fs, &s.json, "json")
-	if _, err = cli.ParseFlags(fs, args); err != nil {
+	parsed, err := cli.ParseFlags(fs, args)
+	if err != nil {
 		return s, err
 	}
+	s.warnings = parsed.Warnings
 	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
 	if err := configflag.Check(s.Config); err != nil {
 		return s, err
@@ -85,6 +87,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 // status. It returns an error only for invalid arguments or a help request.
 func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 	s, err := doc.parseFlags(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

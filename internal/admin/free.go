@@ -54,6 +54,7 @@ var (
 // it reads a confirmation from standard input.
 func Free(args []string, c cli.Console) (int, error) {
 	s, err := parseFree(c.Program, args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

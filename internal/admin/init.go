@@ -65,8 +65,13 @@ func parseInit(args []string) (s initSettings, err error) {
 	configflag.DefineVoting(fs, &s.Config, minTTL)
 	fs.BoolVar(&s.unused, "unused", false, "")
 	cli.FileFlag(fs, &s.json, "json")
-	if _, err = cli.ParseFlags(fs, args); err != nil {
+	parsed, err := cli.ParseFlags(fs, args)
+	if err != nil {
 		return s, err
+	}
+	s.warnings = parsed.Warnings
+	if s.unused && parsed.AfterEmpty["unused"] { // the missing argument may have named other nodes or keys
+		return s, errors.New("flag -unused follows an empty argument: check for an empty variable, and remove that argument")
 	}
 	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
 	if err := configflag.Check(s.Config); err != nil {
@@ -86,6 +91,7 @@ func parseInit(args []string) (s initSettings, err error) {
 // reports when each node votes. With -best-effort, it does not contact the nodes.
 func Init(args []string, c cli.Console) (int, error) {
 	s, err := parseInit(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

@@ -74,6 +74,7 @@ type tally struct {
 // Locks implements the locks command, which lists the locks that the nodes hold.
 func Locks(args []string, c cli.Console) (int, error) {
 	s, err := parseLocks(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

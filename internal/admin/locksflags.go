@@ -17,6 +17,8 @@ type lockSettings struct {
 	json   string // locks only: a file name, "-" for stdout, "" for none
 	key    string // free only
 	yes    bool   // free only
+
+	warnings cli.Warnings
 }
 
 // parseLocks parses the arguments of the locks command.
@@ -26,12 +28,14 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	tlsFlags := cli.DefineTLSFlags(fs)
 	mode := cli.DefineModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)
-	fs.StringVar(&s.match, "match", "*", "")
+	fs.StringVar(&s.match, "match", "*", "run the command once for each pattern")
 	fs.BoolVar(&s.all, "all", false, "")
 	cli.FileFlag(fs, &s.json, "json")
-	if _, err = cli.ParseFlags(fs, args); err != nil {
+	parsed, err := cli.ParseFlags(fs, args)
+	if err != nil {
 		return s, err
 	}
+	s.warnings = parsed.Warnings
 	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, cmp.Or(mode.Check(), err)
@@ -45,11 +49,12 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	mode := cli.DefineModeFlags(fs)
 	cli.PrefixFlag(fs, &s.prefix.Text)
 	fs.BoolVar(&s.yes, "yes", false, "")
-	key, ok, err := cli.ParseFlagsAndKey(fs, args)
+	var hasKey bool
+	s.key, hasKey, s.warnings, err = cli.ParseFlagsAndKey(fs, args)
 	if err != nil {
 		return s, err
 	}
-	if s.key = key; !ok || key == "" {
+	if !hasKey || s.key == "" {
 		return s, fmt.Errorf("want one key, as \"%s locks\" shows it", program)
 	}
 	s.prefix = cli.ParsedPrefix(fs)

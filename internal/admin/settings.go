@@ -17,6 +17,7 @@ const minTTL = 20 * time.Millisecond
 type clientSettings struct {
 	redlock.Config
 	prefixFromEnv bool
+	warnings      cli.Warnings
 }
 
 // prefix returns KeyPrefix and its origin.

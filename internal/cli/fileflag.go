@@ -4,7 +4,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"strings"
 )
 
 // FileFlag defines a flag that names a file. It rejects the name of a flag in fs, so that
@@ -22,10 +21,7 @@ func FileFlag(fs *flag.FlagSet, p *string, name string) {
 
 // checkFileName returns an error if fs would take file for a flag.
 func checkFileName(fs *flag.FlagSet, file string) error {
-	name, dashed := strings.CutPrefix(file, "-")
-	name, _, _ = strings.Cut(strings.TrimPrefix(name, "-"), "=")
-	defined := fs.Lookup(name) != nil || name == "h" || name == "help"
-	if dashed && defined {
+	if isFlag(fs, file) {
 		return errors.New("the file name is missing before this flag")
 	}
 	return nil

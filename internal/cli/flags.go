@@ -18,36 +18,61 @@ const (
 	DefaultMaxTTL = 30 * time.Second
 )
 
-// ParseFlags parses args and returns the set of flags that were given. It returns
+// ParseFlags parses args, and skips empty ones, such as a script's "$EXTRA". It returns
 // flag.ErrHelp if help was requested and an ArgError for a positional argument. Other
 // errors name the flag, the problem and the valid values.
-func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
+func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
-	if err := ParseRedacted(fs, args); err != nil {
-		return nil, err
+	a := newArgs()
+	for afterEmpty := false; len(args) > 0; afterEmpty = true {
+		terminated, err := a.parse(fs, args, afterEmpty)
+		if err != nil {
+			return a, err
+		}
+		if arg := fs.Arg(0); arg != "" {
+			return a, cmp.Or[error](checkDetachedBool(fs, args), ArgError{arg})
+		}
+		args = skipEmpty(fs.Args())
+		if terminated && len(args) > 0 {
+			a.Warnings = append(a.Warnings, "the arguments after -- are ignored")
+			break
+		}
 	}
-	given = make(map[string]bool)
-	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	if arg := fs.Arg(0); arg != "" {
-		return nil, cmp.Or[error](checkDetachedBool(fs, args), ArgError{arg})
+	a.checkRepeats(fs)
+	return a, nil
+}
+
+// skipEmpty returns args without the empty arguments at its start.
+func skipEmpty(args []string) []string {
+	for len(args) > 0 && args[0] == "" {
+		args = args[1:]
 	}
-	return given, nil
+	return args
 }
 
 // ParseFlagsAndKey parses flags before and after one positional argument, and returns that
-// argument. ok is false if there is not exactly one.
-func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, err error) {
+// argument. ok is false if there is not exactly one. Empty arguments count, because the key
+// may be the one that is missing.
+func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, warnings Warnings, err error) {
 	fs.SetOutput(io.Discard)
-	if err := ParseRedacted(fs, args); err != nil || fs.NArg() == 0 {
-		return "", false, err
+	a := newArgs()
+	if _, err := a.parse(fs, args, false); err != nil || fs.NArg() == 0 {
+		return "", false, a.Warnings, err
 	}
 	key = fs.Arg(0)
 	keyErr := checkDetachedBool(fs, args) // "true" is a valid key, unless another follows
 	rest := fs.Args()[1:]
-	if err := ParseRedacted(fs, rest); err != nil || fs.NArg() == 0 {
-		return key, fs.NArg() == 0, err
+	if _, err := a.parse(fs, rest, false); err != nil {
+		return key, false, a.Warnings, err
 	}
-	return key, false, cmp.Or(keyErr, checkDetachedBool(fs, rest))
+	if fs.NArg() > 0 {
+		if key == "" || fs.Arg(0) == "" {
+			a.Warnings = append(a.Warnings, "an empty argument counts as a key: check for an empty variable")
+		}
+		return key, false, a.Warnings, cmp.Or(keyErr, checkDetachedBool(fs, rest))
+	}
+	a.checkRepeats(fs)
+	return key, true, a.Warnings, nil
 }
 
 // ErrDetachedBool marks the error for arguments such as "-fair true".
@@ -61,10 +86,7 @@ func checkDetachedBool(fs *flag.FlagSet, args []string) error {
 		return nil
 	}
 	f := fs.Lookup(strings.TrimLeft(args[parsed-1], "-"))
-	if f == nil {
-		return nil
-	}
-	if _, ok := f.Value.(interface{ IsBoolFlag() bool }); !ok {
+	if f == nil || !isBoolFlag(f) {
 		return nil
 	}
 	switch strings.ToLower(fs.Arg(0)) {
@@ -113,6 +135,8 @@ func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most t
 		want := fmt.Sprintf("want a duration from %v to %v, such as %v", least, limit, example)
 		if err != nil && bareNumber.MatchString(text) {
 			want += "; the unit is missing: for seconds, write " + text + "s"
+		} else if err != nil {
+			want += "; the units are ms, s, m, h and d"
 		}
 		return errors.New(want)
 	})

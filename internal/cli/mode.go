@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"flag"
+	"slices"
 	"strings"
 )
 
@@ -37,7 +38,8 @@ func ParseModeOnly(args []string) error {
 	return mode.Check()
 }
 
-// cutModeFlags checks the [ModeFlags] among args, and returns the other arguments.
+// cutModeFlags checks the [ModeFlags] among args, and returns the other arguments that are
+// not empty.
 func cutModeFlags(args []string) (rest []string, err error) {
 	var flags []string
 	for _, arg := range args {
@@ -48,5 +50,5 @@ func cutModeFlags(args []string) (rest []string, err error) {
 			rest = append(rest, arg)
 		}
 	}
-	return rest, ParseModeOnly(flags)
+	return slices.DeleteFunc(rest, func(arg string) bool { return arg == "" }), ParseModeOnly(flags)
 }

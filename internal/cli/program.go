@@ -24,6 +24,12 @@ type Program struct {
 
 // Run runs the command that args select, and returns the exit status.
 func (p Program) Run(args []string, c Console) int {
+	if rest := skipEmpty(args); len(rest) < len(args) {
+		args = rest
+		if len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
+			args = slices.Insert(slices.Clone(rest), 1, "") // the command may refuse it
+		}
+	}
 	name := p.Default
 	switch {
 	case len(args) == 0 && name == "":

@@ -23,6 +23,7 @@ type TLSFlags struct {
 func DefineTLSFlags(fs *flag.FlagSet) *TLSFlags {
 	f := new(TLSFlags)
 	f.cacert.define(fs, "cacert")
+	fs.Lookup("cacert").Usage = "put all certificates in one file" // see CommaList
 	f.cert.define(fs, "cert")
 	f.key.define(fs, "key")
 	return f

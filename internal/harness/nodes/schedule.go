@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,9 +37,21 @@ func (a Act) String() string {
 	return text
 }
 
+var (
+	commaNodes = regexp.MustCompile(`:(?:n?\d+\+)*n?\d+(?:\s*,\s*n?\d+)+`) // as in kill:n1,n2@1s
+	number     = regexp.MustCompile(`\d+`)
+)
+
 // Schedule parses a fault schedule, such as "kill:2@3s,heal@6s", for count
 // nodes. It sorts the acts by time; simultaneous acts keep their written order.
 func Schedule(text string, count int) ([]Act, error) {
+	if _, isPreset := presets[strings.TrimSpace(text)]; isPreset {
+		return nil, fmt.Errorf("%q is a preset: write -preset %s, or faults such as kill:2@3s,heal@6s", text, strings.TrimSpace(text))
+	}
+	if list := commaNodes.FindString(text); list != "" {
+		names := "n" + strings.Join(number.FindAllString(list, -1), "+n")
+		return nil, fmt.Errorf("%q: a comma separates faults, so join node names with +, as in %s", text, names)
+	}
 	var acts []Act
 	for part := range strings.SplitSeq(text, ",") {
 		if part = strings.TrimSpace(part); part == "" {
@@ -77,13 +90,13 @@ func parseAct(text string, count int) (Act, error) {
 	}
 	var err error
 	if a.At, err = time.ParseDuration(at); err != nil || a.At < 0 {
-		return a, fmt.Errorf("invalid time %q: want a duration after the @, such as 3s or 2.5s", at)
+		return a, fmt.Errorf("invalid time %q: want a duration after the @, such as 3s or 2.5s; the units are ms, s, m and h", at)
 	}
 	if a.Fault == Lag {
 		var late string
 		who, late, _ = strings.Cut(who, "=")
 		if a.Lag, err = time.ParseDuration(late); err != nil || a.Lag < time.Millisecond || a.Lag > maxLag {
-			return a, fmt.Errorf("missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s", maxLag, at)
+			return a, fmt.Errorf("missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s; the units are ms, s and m", maxLag, at)
 		}
 	} else if strings.Contains(what, "=") {
 		return a, fmt.Errorf("only lag accepts =TIME: want %s:WHO@TIME", word)
@@ -209,6 +222,9 @@ var presets = map[string]string{
 // period of a restarted node; successive restarts are need + 1s apart.
 func Preset(name string, count int, need time.Duration) (string, error) {
 	schedule, known := presets[name]
+	if !known && strings.Contains(name, "@") {
+		return "", fmt.Errorf("unknown preset %q: pass a schedule with -fault", name)
+	}
 	if !known {
 		return "", fmt.Errorf("unknown preset %q: want one of %v", name, slices.Sorted(maps.Keys(presets)))
 	}

@@ -37,6 +37,7 @@ type compareSettings struct {
 	write   string // a file name, "" for none
 
 	allowUnidentified bool
+	warnings          cli.Warnings
 }
 
 // parseCompare parses and validates the arguments of the compare command.
@@ -62,10 +63,12 @@ func parseCompare(args []string) (compareSettings, error) {
 	cli.FileFlag(fs, &s.html, "html")
 	cli.FileFlag(fs, &s.svg, "svg")
 	cli.FileFlag(fs, &s.write, "write")
-	given, err := cli.ParseFlags(fs, args)
+	parsed, err := cli.ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
+	given := parsed.Given
+	s.warnings = parsed.Warnings
 	if s.quick { // explicit flags take precedence
 		for name, hurry := range map[string]func(){
 			"reps": func() { s.reps = 1 }, "d": func() { s.length = 500 * time.Millisecond },
@@ -145,6 +148,7 @@ func (s *compareSettings) checkNodeKind(named bool) error {
 // before it measures anything.
 func Command(args []string, c cli.Console) (int, error) {
 	s, err := parseCompare(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}
@@ -198,7 +202,7 @@ func (r comparison) status(err error, interrupted bool) int {
 // order of that slice.
 func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	*p = all
-	fs.Func(name, "", func(text string) error {
+	fs.Func(name, cli.CommaList, func(text string) error {
 		asked := strings.Split(text, ",")
 		for _, word := range asked {
 			if !slices.Contains(all, word) {
@@ -213,7 +217,7 @@ func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 // intListFlag defines a flag that takes comma-separated integers in [1, most].
 // They are stored in ascending order without duplicates.
 func intListFlag(fs *flag.FlagSet, p *[]int, name string, most int) {
-	fs.Func(name, "", func(text string) error {
+	fs.Func(name, cli.CommaList, func(text string) error {
 		*p = nil
 		for part := range strings.SplitSeq(text, ",") {
 			n, err := strconv.Atoi(part)

@@ -24,15 +24,17 @@ func parseDrill(args []string) (settings, error) {
 	set := s.define(fs, 100*time.Millisecond)
 	cli.IntFlag(fs, &s.lockers, "lockers", 64)
 	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, time.Minute)
-	fs.StringVar(&s.schedule, "fault", "", "")
-	named := fs.String("preset", "minority", "")
-	given, err := cli.ParseFlags(fs, args)
+	fs.StringVar(&s.schedule, "fault", "", cli.CommaList)
+	named := fs.String("preset", "minority", "to combine faults, use -fault")
+	parsed, err := cli.ParseFlags(fs, args)
 	if extra, ok := errors.AsType[cli.ArgError](err); ok && s.schedule != "" && timedFault.MatchString(extra.Arg) {
 		return s, errors.New("flag -fault: separate faults with commas and no spaces, as in kill:2@3s,heal@6s")
 	}
 	if err != nil {
 		return s, err
 	}
+	given := parsed.Given
+	s.warnings = parsed.Warnings
 	if given["fault"] && given["preset"] {
 		return s, errors.New("flags -fault and -preset are mutually exclusive")
 	}
@@ -127,6 +129,7 @@ func (s settings) quarantineFor(maxTTL time.Duration) time.Duration {
 // injecting faults.
 func DrillCommand(args []string, c cli.Console) (int, error) {
 	s, err := parseDrill(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

@@ -32,6 +32,7 @@ type settings struct {
 	json    string // a file name, "-" for stdout, "" for none
 
 	bestEffort bool
+	warnings   cli.Warnings
 
 	// Flags of the run command.
 	cycles  int    // per phase; if 0, each phase runs for length
@@ -55,7 +56,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 	cli.DurationFlag(fs, &s.ttl, "ttl", leastTTL, time.Hour)
 	cli.IntFlag(fs, &s.keys, "keys", 100_000)
 	cli.DurationFlag(fs, &s.hold, "hold", 0, time.Hour)
-	fs.Func("rtt", "", s.parseRTT)
+	fs.Func("rtt", cli.CommaList, s.parseRTT)
 	cli.IntFlag(fs, &s.rate, "rate", 10_000_000)
 	fs.Func("seed", "", func(text string) (err error) {
 		if s.seed, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -85,7 +86,8 @@ func (s *settings) parseRTT(text string) error {
 	for _, word := range strings.Split(text, ",") {
 		d, err := time.ParseDuration(strings.TrimSpace(word))
 		if err != nil || d < 0 || d > maxRTT {
-			return fmt.Errorf("want a duration from 0s to %v, such as 1ms, or a comma-separated list of durations", maxRTT)
+			return fmt.Errorf("want a duration from 0s to %v, such as 1ms, or a comma-separated list of durations; "+
+				"the units are us, ms and s", maxRTT)
 		}
 		s.rtt = append(s.rtt, d)
 	}

@@ -26,10 +26,12 @@ func parseRun(args []string) (settings, error) {
 	cli.IntFlag(fs, &s.busy, "busy", 100_000)
 	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
 	cli.FileFlag(fs, &s.history, "history")
-	given, err := cli.ParseFlags(fs, args)
+	parsed, err := cli.ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
+	given := parsed.Given
+	s.warnings = parsed.Warnings
 	if given["d"] && given["n"] {
 		return s, errors.New("flags -d and -n are mutually exclusive")
 	}
@@ -57,6 +59,7 @@ func parseRun(args []string) (settings, error) {
 // Command implements the run command, which measures and checks the lock under load.
 func Command(args []string, c cli.Console) (int, error) {
 	s, err := parseRun(args)
+	s.warnings.Print(c)
 	if err != nil {
 		return 0, err
 	}

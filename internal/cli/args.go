@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// CommaList is the usage text of a flag that takes a comma-separated list.
+//
+// Help comes from files, so a flag's usage text has another purpose here. It says what to
+// do instead of repeating a flag whose values a user may expect to add up. A flag without
+// one is overridden silently, because that is how scripts replace their defaults.
+const CommaList = "separate the values with commas"
+
+// Warnings describe arguments that are valid, but probably do not have the intended effect.
+type Warnings []string
+
+// Print writes the warnings to c.Stderr.
+func (w Warnings) Print(c Console) {
+	for _, text := range w {
+		fmt.Fprintf(c.Stderr, "%s: warning: %s\n", c.Program, text)
+	}
+}
+
+// Args describes the arguments of a command.
+type Args struct {
+	Given      map[string]bool // the flags that were given
+	AfterEmpty map[string]bool // those that follow an empty argument
+	Warnings   Warnings
+
+	values map[string][]string // the distinct values of each flag, in order
+}
+
+func newArgs() Args {
+	return Args{Given: map[string]bool{}, AfterEmpty: map[string]bool{}, values: map[string][]string{}}
+}
+
+// parse parses the flags at the start of args, and records them in a. It reports whether
+// they ended with "--".
+func (a *Args) parse(fs *flag.FlagSet, args []string, afterEmpty bool) (terminated bool, err error) {
+	if err := ParseRedacted(fs, args); err != nil {
+		return false, err
+	}
+	for i := 0; i < len(args)-fs.NArg(); i++ {
+		if args[i] == "--" {
+			return true, nil
+		}
+		name, value, attached := splitFlag(args[i])
+		if !attached && !isBoolFlag(fs.Lookup(name)) {
+			i++
+			value = args[i]
+			a.checkSeparateValue(fs, name, value)
+		}
+		a.Given[name], a.AfterEmpty[name] = true, afterEmpty
+		if !slices.Contains(a.values[name], value) {
+			a.values[name] = append(a.values[name], value)
+		}
+	}
+	return false, nil
+}
+
+// checkSeparateValue adds a warning if the named flag has taken another flag as its value.
+// The value stays in effect: if it is a prefix, other hosts may lock the same keys.
+func (a *Args) checkSeparateValue(fs *flag.FlagSet, name, value string) {
+	if !isFlag(fs, value) {
+		return
+	}
+	if other, _, attached := strings.Cut(value, "="); attached {
+		value = other + "=..." // the rest may contain a password
+	}
+	a.Warnings = append(a.Warnings, fmt.Sprintf("flag -%s takes %s as its value, not as a flag: "+
+		"check for an empty variable or, if that is intended, write -%[1]s=%[2]s", name, value))
+}
+
+// checkRepeats adds a warning for each flag with a usage text that got several values.
+func (a *Args) checkRepeats(fs *flag.FlagSet) {
+	fs.Visit(func(f *flag.Flag) {
+		values := slices.DeleteFunc(a.values[f.Name], func(v string) bool { return v == "" })
+		if f.Usage == "" || len(values) < 2 {
+			return
+		}
+		text := fmt.Sprintf("flag -%s is repeated, and only the last one applies: %s", f.Name, f.Usage)
+		if list := strings.Join(values, ","); f.Usage == CommaList && !strings.Contains(list, "://") {
+			text += fmt.Sprintf(", as in -%s %s", f.Name, Printable(list))
+		}
+		a.Warnings = append(a.Warnings, text)
+	})
+}
+
+// splitFlag returns the parts of an argument of the form -name, --name or -name=value.
+func splitFlag(arg string) (name, value string, attached bool) {
+	return strings.Cut(strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-"), "=")
+}
+
+// isFlag reports whether fs would take arg for one of its flags.
+func isFlag(fs *flag.FlagSet, arg string) bool {
+	name, _, _ := splitFlag(arg)
+	defined := fs.Lookup(name) != nil || name == "h" || name == "help"
+	return defined && strings.HasPrefix(arg, "-")
+}
+
+func isBoolFlag(f *flag.Flag) bool {
+	_, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return ok
+}
