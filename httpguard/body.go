@@ -1,6 +1,7 @@
 package httpguard
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -45,6 +46,23 @@ type bufferedBody struct {
 }
 
 func (*bufferedBody) Close() error { return nil }
+
+// restoreBody makes buffered, which a custom function may have read, the unread body of r.
+// If that function has replaced r.Body, the replacement stays unless it is used up.
+func restoreBody(r *http.Request, buffered *bufferedBody) {
+	if r.Body != buffered && r.Body != nil {
+		rest := bufio.NewReader(r.Body)
+		if _, err := rest.Peek(1); err != io.EOF {
+			r.Body = struct {
+				io.Reader
+				io.Closer
+			}{rest, r.Body}
+			return
+		}
+	}
+	buffered.Reset(buffered.all)
+	r.Body = buffered
+}
 
 var errBodyConsumed = errors.New("httpguard: request body already consumed")
 

@@ -48,10 +48,7 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
-	// A custom function may have read the body. One that replaces it decides what the handler reads.
-	if r.Body == buffered {
-		buffered.Reset(body)
-	}
+	restoreBody(r, buffered)
 	i.runOrReplay(w, r, c, next)
 }
 

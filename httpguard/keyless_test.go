@@ -1,7 +1,6 @@
 package httpguard_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -205,14 +204,18 @@ func TestWindowedIdentity(t *testing.T) {
 }
 
 func TestWindowedHandlerGetsBodyThatFingerprintRead(t *testing.T) {
-	for name, replaces := range map[string]bool{"reads": false, "peeks": true} {
+	for want, read := range map[string]func(*http.Request){
+		"read": func(r *http.Request) { io.CopyN(io.Discard, r.Body, 2) },
+		"limited": func(r *http.Request) {
+			r.Body = http.MaxBytesReader(nil, r.Body, 99)
+			io.Copy(io.Discard, r.Body)
+		},
+		"REPLACED": func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader("REPLACED")) },
+	} {
 		cfg := forClicks
-		cfg.Fingerprint = func(s *fingerprint.Scheme, r *http.Request, _ []byte) (fingerprint.Print, error) {
-			start, err := io.ReadAll(io.LimitReader(r.Body, 5))
-			if replaces {
-				r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(start), r.Body))
-			}
-			return s.Sum(start), err
+		cfg.Fingerprint = func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
+			read(r)
+			return s.Sum(body), nil
 		}
 		s := newService(t, cfg, idempotency.Config{})
 		var got []byte
@@ -220,9 +223,9 @@ func TestWindowedHandlerGetsBodyThatFingerprintRead(t *testing.T) {
 			got, _ = io.ReadAll(r.Body)
 			w.WriteHeader(http.StatusCreated)
 		}
-		record(s.handler, click())
-		if string(got) != `{"skuId":1}` {
-			t.Errorf("%s: the handler read %q", name, got)
+		record(s.handler, request("POST", "/orders", strings.ToLower(want)))
+		if string(got) != want {
+			t.Errorf("the handler read %q, want %q", got, want)
 		}
 	}
 }
