@@ -30,6 +30,7 @@ func TestExecPassesArgumentsStreamsAndStatus(t *testing.T) {
 		{`echo in | X k -- sh -c 'cat; echo err >&2' 2>e | tr a-z A-Z; cat e`, 0, "IN\nerr\n"},
 		{`{ X k -- yes; echo $? >s; } | head -n 1; cat s`, 0, "y\n141\n"},                           // SIGPIPE is not ignored
 		{`mkfifo p; true <p & exec 3>p; wait; X -v -at-least 1m tick -- echo ran 2>&3`, 0, "ran\n"}, // nobody reads stderr
+		{`mkfifo q; true <q & exec 3>q; wait; redlock locks -match a -match b 2>&3`, 0, "no locks"},
 		{`X k -- sh -c 'echo extra >&3' 3>f; cat f`, 0, "extra\n"},
 		{`REDLOCK_FENCE=9 X -prefix p: 'ké y' -- sh -c 'echo "$REDLOCK_KEY/$REDLOCK_FENCE"'`, 0, "ké y/0\n"},
 		{`X a -- X b -- printenv REDLOCK_KEY`, 0, "b\n"},

@@ -155,7 +155,7 @@ func TestArgumentsAsScriptsWriteThem(t *testing.T) {
 		{"exec -prefix -other k -- ./missing", exitNotFound, "", false},
 		{"free -prefix -yes k", 1, "takes -yes as its value", true},
 		{"init -best-effort -prefix -unused", 0, "takes -unused as its value", true},
-		{"doctor -nodes -strict", 2, "takes -strict as its value", true},
+		{"doctor -prefix -ttl 5s", 2, "takes -ttl as its value", true},
 		{"locks -match a -match b -nodes h", 2, "only the last one applies: run the command once for each", true},
 		{"locks -match a -match a -nodes h", 2, "", false},
 		{"doctor -ttl 30sec", 2, "the units are ms, s, m, h and d", false},

@@ -54,10 +54,10 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	cli.DurationFlag(fs, &s.NodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	cli.FileFlag(fs, &s.json, "json")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
 	}
-	s.warnings = parsed.Warnings
 	s.prefixFromEnv = cli.ParsedPrefix(fs).FromEnv
 	if err := configflag.Check(s.Config); err != nil {
 		return s, err

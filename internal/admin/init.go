@@ -66,10 +66,10 @@ func parseInit(args []string) (s initSettings, err error) {
 	fs.BoolVar(&s.unused, "unused", false, "")
 	cli.FileFlag(fs, &s.json, "json")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
 	}
-	s.warnings = parsed.Warnings
 	if s.unused && parsed.AfterEmpty["unused"] { // the missing argument may have named other nodes or keys
 		return s, errors.New("flag -unused follows an empty argument: check for an empty variable, and remove that argument")
 	}

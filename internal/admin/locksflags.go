@@ -32,10 +32,10 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	fs.BoolVar(&s.all, "all", false, "")
 	cli.FileFlag(fs, &s.json, "json")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
 	}
-	s.warnings = parsed.Warnings
 	s.prefix = cli.ParsedPrefix(fs)
 	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, cmp.Or(mode.Check(), err)

@@ -20,7 +20,7 @@ type Warnings []string
 // Print writes the warnings to c.Stderr.
 func (w Warnings) Print(c Console) {
 	for _, text := range w {
-		fmt.Fprintf(c.Stderr, "%s: warning: %s\n", c.Program, text)
+		c.warn(text)
 	}
 }
 
@@ -82,8 +82,9 @@ func (a *Args) checkRepeats(fs *flag.FlagSet) {
 			return
 		}
 		text := fmt.Sprintf("flag -%s is repeated, and only the last one applies: %s", f.Name, f.Usage)
-		if list := strings.Join(values, ","); f.Usage == CommaList && !strings.Contains(list, "://") {
-			text += fmt.Sprintf(", as in -%s %s", f.Name, Printable(list))
+		mayHavePassword := func(v string) bool { return isFlag(fs, v) || strings.Contains(v, "://") }
+		if f.Usage == CommaList && !slices.ContainsFunc(values, mayHavePassword) {
+			text += fmt.Sprintf(", as in -%s %s", f.Name, Printable(strings.Join(values, ",")))
 		}
 		a.Warnings = append(a.Warnings, text)
 	})

@@ -78,6 +78,16 @@ func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, er
 // replaces unprintable characters.
 func (c Console) Progress() io.Writer { return wrapWriter{c.Stderr} }
 
+// warn prints a warning to c.Stderr. It does not wrap the text, because that could split a
+// value. A warning that nobody reads does not interrupt the command.
+func (c Console) warn(text string) {
+	w := c.Stderr
+	if pipe, ok := w.(pipeWriter); ok {
+		w = pipe.to
+	}
+	fmt.Fprintf(w, "%s: warning: %s\n", c.Program, text)
+}
+
 // FlagError reports an invalid flag value that was detected after parsing.
 type FlagError struct{ Err error }
 

@@ -81,9 +81,7 @@ func (p Prefix) Warn(c Console) {
 	default:
 		return
 	}
-	// Not wrapped, because that could split the prefix.
-	fmt.Fprintf(c.Stderr, "%s: warning: %v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix\n",
-		c.Program, p, fault)
+	c.warn(fmt.Sprintf("%v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix", p, fault))
 }
 
 // quoted matches text in quotation marks, and any comment that follows it in a file of variables.

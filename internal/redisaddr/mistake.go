@@ -24,7 +24,7 @@ var (
 	yamlKey      = regexp.MustCompile(`^[\w.-]+:(?:\s|$)`)
 	curlyQuote   = regexp.MustCompile(curlyQuotePattern)
 	curlyStart   = regexp.MustCompile(`^` + curlyQuotePattern)
-	bareIPv6     = regexp.MustCompile(`^[[:xdigit:]]*:[[:xdigit:]]*:[[:xdigit:]:.]*(?:%[\w.:-]+)?$`)
+	bareIPv6     = regexp.MustCompile(`^[[:xdigit:]:]*::[[:xdigit:]:.]*(?:%|$)|^(?:[[:xdigit:]]+:){7}`)
 	bareOptions  = regexp.MustCompile(`^(?:\w[\w.-]*|\[[\w:.%-]+\])(?::\d+)?(?:/\d*$|/\d*\?|\?)`)
 )
 

@@ -21,7 +21,7 @@ func TestParseNamesCommonMistakes(t *testing.T) {
 		"the units are":        {"redis://a?dial_timeout=3sec"},
 
 		// A password is not the cause, whatever it contains.
-		"unsupported scheme": {"http://:$secret\u00a0“@a", "a:1,password=$secret"},
+		"unsupported scheme": {"db:1:2", "http://:$secret\u00a0“@a", "a:1,password=$secret"},
 		"socket path":        {"unix:"},
 		"URL option":         {"UNIX:///$a?x=1"},
 		"invalid port":       {"redis://:$secret@a:x", "redis://:$secret", "redis://u:a$secret", "redis://a:x?master_name=m&password=@${secret}\u00a0x"},

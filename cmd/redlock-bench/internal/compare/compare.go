@@ -64,11 +64,11 @@ func parseCompare(args []string) (compareSettings, error) {
 	cli.FileFlag(fs, &s.svg, "svg")
 	cli.FileFlag(fs, &s.write, "write")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
 	}
 	given := parsed.Given
-	s.warnings = parsed.Warnings
 	if s.quick { // explicit flags take precedence
 		for name, hurry := range map[string]func(){
 			"reps": func() { s.reps = 1 }, "d": func() { s.length = 500 * time.Millisecond },

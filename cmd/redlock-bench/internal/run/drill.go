@@ -27,6 +27,7 @@ func parseDrill(args []string) (settings, error) {
 	fs.StringVar(&s.schedule, "fault", "", cli.CommaList)
 	named := fs.String("preset", "minority", "to combine faults, use -fault")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if extra, ok := errors.AsType[cli.ArgError](err); ok && s.schedule != "" && timedFault.MatchString(extra.Arg) {
 		return s, errors.New("flag -fault: separate faults with commas and no spaces, as in kill:2@3s,heal@6s")
 	}
@@ -34,7 +35,6 @@ func parseDrill(args []string) (settings, error) {
 		return s, err
 	}
 	given := parsed.Given
-	s.warnings = parsed.Warnings
 	if given["fault"] && given["preset"] {
 		return s, errors.New("flags -fault and -preset are mutually exclusive")
 	}

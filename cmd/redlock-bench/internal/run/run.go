@@ -27,11 +27,11 @@ func parseRun(args []string) (settings, error) {
 	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
 	cli.FileFlag(fs, &s.history, "history")
 	parsed, err := cli.ParseFlags(fs, args)
+	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
 	}
 	given := parsed.Given
-	s.warnings = parsed.Warnings
 	if given["d"] && given["n"] {
 		return s, errors.New("flags -d and -n are mutually exclusive")
 	}
