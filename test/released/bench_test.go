@@ -91,6 +91,10 @@ var jsonCommands = map[string]string{
 var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores |max_overtaken )|` +
 	`\.failed_latency\.|\.hung |\.p99_shared_us |\.pool_size `)
 
+// unreliableField matches recorded fields that a run may omit all the same. With its slower
+// pool, redsync may complete no acquire during a short fault.
+var unreliableField = regexp.MustCompile(`^\.other_pool_measurements.*\.faulty.*acquire`)
+
 func TestBenchWritesReleasedFields(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -144,7 +148,7 @@ func checkFields(t *testing.T, cmd *exec.Cmd, program, name string, record bool)
 		return
 	}
 	for _, field := range releasedLines(t, program, file) {
-		if !fields[field] {
+		if !fields[field] && !unreliableField.MatchString(field) {
 			t.Errorf("%s %q: missing field %s", program, cmd.Args[1:], field)
 		}
 	}
