@@ -41,7 +41,7 @@ func TestOpenChoosesNodes(t *testing.T) {
 		{name: "both answers", client: plain, cfg: Config{Strict: true, BestEffort: true}, invalid: "cannot both be set"},
 		{name: "nil", cfg: Config{Strict: true}, invalid: "is nil"},
 		{name: "nil cluster", client: (*redis.ClusterClient)(nil), cfg: Config{Strict: true}, invalid: "is nil"},
-		{name: "ring", client: ring, cfg: Config{Strict: true}, invalid: "*redis.Ring"},
+		{name: "ring", client: ring, cfg: Config{Strict: true}, invalid: "set a new Config.KeyPrefix and deploy twice"},
 	} {
 		switch l, err := Open(test.client, test.cfg); {
 		case err == nil:

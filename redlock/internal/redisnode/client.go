@@ -42,19 +42,22 @@ func FromClient(c redis.UniversalClient) node.Node {
 	default:
 		n = newNode(&redis.Options{})
 		n.name = fmt.Sprintf("%T", c)
-		n.unsupported = fmt.Errorf("FromClient does not support %T: pass a *redis.Client or *redis.ClusterClient; "+
-			"for independent servers, such as the shards of a Ring, create one node for each with Redis%s", c, wrapperFix(c))
+		n.unsupported = fmt.Errorf("FromClient does not support %T: pass a *redis.Client or *redis.ClusterClient%s", c, clientFix(c))
 	}
 	n.failsOver = n.discovery != ""
 	return n
 }
 
-// wrapperFix returns advice to append to the rejection of c, if c is the application's own
-// type. Unwrapping it would silently drop a prefix that it adds to keys.
-func wrapperFix(c redis.UniversalClient) string {
+// clientFix returns advice to append to the rejection of c, if c is a Ring or the application's
+// own type. Unwrapping the latter would silently drop a prefix that it adds to keys.
+func clientFix(c redis.UniversalClient) string {
 	switch c.(type) {
-	case *redis.Client, *redis.Ring:
+	case *redis.Client:
 		return ""
+	case *redis.Ring:
+		return "; for a Ring, create one node for each shard with Redis; those nodes do not exclude locks taken through the Ring, " +
+			"so to replace such locks, set a new Config.KeyPrefix and deploy twice " +
+			"(see https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md#deploying-twice)"
 	}
 	return "; for a wrapper, pass the client inside it, and move any prefix that it adds to Config.KeyPrefix"
 }

@@ -26,7 +26,7 @@ func FromShards(c redis.UniversalClient) []node.Node {
 	case c == nil || c == (*redis.ClusterClient)(nil):
 		unsupported = errors.New("the client passed to FromShards is nil")
 	case !ok:
-		unsupported = fmt.Errorf("FromShards does not support %T: pass a *redis.ClusterClient, or use FromClient for one master%s", c, wrapperFix(c))
+		unsupported = fmt.Errorf("FromShards does not support %T: pass a *redis.ClusterClient, or use FromClient for one master%s", c, clientFix(c))
 	case cluster.Options().ClusterSlots != nil:
 		unsupported = errors.New("FromShards does not support a client with its own ClusterSlots, such as one for Sentinel: use FromClient")
 	default:
