@@ -4,6 +4,7 @@ package interop
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -19,13 +20,22 @@ func NewLocks(client redis.UniversalClient) (Locks, error) {
 	return Locks{locker}, err
 }
 
-// Lock holds key for at most ttl. If key is taken, the error wraps redlock.ErrHeld.
-func (l Locks) Lock(ctx context.Context, key string, ttl time.Duration) (unlock func() error, err error) {
+// Lock holds key for at most ttl. It retries until wait has passed. If key is taken, the error wraps redlock.ErrHeld.
+func (l Locks) Lock(ctx context.Context, key string, ttl, wait time.Duration) (unlock func() error, err error) {
 	locker, err := l.Locker.WithTTL(ttl)
 	if err != nil {
 		return nil, err
 	}
-	lease, err := locker.TryAcquire(ctx, key) // to retry: locker.WithMaxWait(d).Acquire
+	deadline := time.Now().Add(wait)
+	lease, err := locker.TryAcquire(ctx, key)
+	retry := errors.Is(err, redlock.ErrHeld) || errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
+	if left := time.Until(deadline); retry && left > 0 {
+		first := err
+		lease, err = locker.WithMaxWait(left).Acquire(ctx, key)
+		if e, ok := errors.AsType[*redlock.AttemptError](err); ok && e.Attempts <= 1 && errors.Is(e, redlock.ErrNoQuorum) {
+			err = first // too little time may have been left for a reply
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

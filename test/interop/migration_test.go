@@ -5,6 +5,8 @@ package interop
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -22,15 +25,17 @@ const oldTTL = 5 * time.Minute // above the default MaxTTL
 // A peerLock tries once to take another library's lock for oldTTL.
 type peerLock = func(context.Context) (unlock func(), err error)
 
+func redislockOn(t *testing.T, client redis.Scripter, key string, options *redislock.Options) peerLock {
+	return func(ctx context.Context) (func(), error) {
+		lock, err := redislock.Obtain(ctx, client, key, oldTTL, options)
+		return func() { must(t, lock.Release(t.Context())) }, err
+	}
+}
+
 // forEachPeer runs test with each library's lock on key.
 func forEachPeer(t *testing.T, client redis.UniversalClient, key string, test func(*testing.T, peerLock)) {
 	for name, options := range map[string]*redislock.Options{"redislock": nil, "redislock with metadata": {Metadata: "host 1"}} {
-		t.Run(name, func(t *testing.T) {
-			test(t, func(ctx context.Context) (func(), error) {
-				lock, err := redislock.Obtain(ctx, client, key, oldTTL, options)
-				return func() { must(t, lock.Release(t.Context())) }, err
-			})
-		})
+		t.Run(name, func(t *testing.T) { test(t, redislockOn(t, client, key, options)) })
 	}
 	t.Run("redsync", func(t *testing.T) {
 		test(t, func(ctx context.Context) (func(), error) {
@@ -57,12 +62,12 @@ func wantMutualExclusion(t *testing.T, locks Locks, lockOld peerLock) {
 	t.Helper()
 	unlockOld, err := lockOld(t.Context())
 	must(t, err)
-	_, err = locks.Lock(t.Context(), "k", ttl)
+	_, err = locks.Lock(t.Context(), "k", ttl, 0)
 	wantError(t, err, redlock.ErrHeld)
 	unlockOld()
 
 	ctx, cancel := context.WithCancel(t.Context())
-	unlock, err := locks.Lock(ctx, "k", ttl)
+	unlock, err := locks.Lock(ctx, "k", ttl, 0)
 	cancel()
 	must(t, err)
 	wantPeerExcluded(t, lockOld)
@@ -103,11 +108,77 @@ func TestDialWithDatabaseAndPrefixExcludesPeers(t *testing.T) {
 
 func TestWrapperKeepsLongTTL(t *testing.T) {
 	client, _ := startServer(t)
-	_, err := newLocks(t, client).Lock(t.Context(), "k", time.Hour)
+	_, err := newLocks(t, client).Lock(t.Context(), "k", time.Hour, 0)
 	must(t, err)
 	if left := client.PTTL(t.Context(), "k").Val(); left < time.Hour/2 {
 		t.Errorf("the key expires in %v, want about an hour", left)
 	}
+}
+
+// startProxy returns a proxy for a new server, a client that bypasses it, and the
+// options of a client that uses it.
+func startProxy(t *testing.T) (*redisproc.Proxy, *redis.Client, *redis.Options) {
+	direct, _ := startServer(t)
+	proxy, err := redisproc.NewProxy(direct.Options().Addr)
+	must(t, err)
+	t.Cleanup(proxy.Close)
+	return proxy, direct, &redis.Options{Addr: proxy.Addr(), DB: direct.Options().DB}
+}
+
+// atSet makes proxy call f before it forwards the nth SET.
+func atSet(proxy *redisproc.Proxy, n int32, f func()) {
+	var sets atomic.Int32
+	proxy.Intercept(func(r redisproc.Request) redisproc.Verdict {
+		if r.Name() == "set" && sets.Add(1) == n {
+			f()
+		}
+		return redisproc.Forward
+	})
+}
+
+func TestWrapperTakesFreeKeyWithShortWait(t *testing.T) {
+	proxy, _, options := startProxy(t)
+	proxy.Away(40 * time.Millisecond) // connecting takes several round trips
+	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, 100*time.Millisecond)
+	must(t, err)
+}
+
+func TestWrapperRetriesThroughOutage(t *testing.T) {
+	proxy, _, options := startProxy(t)
+	locks := newLocks(t, redis.NewClient(options))
+	must(t, locks.Locker.Ready(t.Context()))
+	proxy.Cut()
+	_, err := locks.Lock(t.Context(), "k", ttl, 0)
+	wantError(t, err, redlock.ErrNoQuorum)
+	time.AfterFunc(300*time.Millisecond, proxy.Heal)
+	_, err = locks.Lock(t.Context(), "k", ttl, ttl)
+	must(t, err)
+}
+
+func TestWrapperRetriesAfterPause(t *testing.T) {
+	proxy, _, _ := startProxy(t)
+	skewed := clock.NewSkewed(1)
+	locks := Locks{dial(t, []string{proxy.Addr()}, redlock.Config{Clock: skewed})}
+	atSet(proxy, 1, func() { skewed.Suspend(ttl) }) // causes ErrTooSlow
+	_, err := locks.Lock(t.Context(), "k", ttl, ttl)
+	must(t, err)
+}
+
+func TestWrapperWaitsForHeldKey(t *testing.T) {
+	proxy, direct, options := startProxy(t)
+	must(t, direct.Set(t.Context(), "k", "old", oldTTL).Err())
+	atSet(proxy, 2, func() { direct.Del(t.Context(), "k") })
+	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, ttl)
+	must(t, err)
+}
+
+func TestWrapperReportsHeldKeyIfRetryIsInterrupted(t *testing.T) {
+	proxy, direct, options := startProxy(t)
+	must(t, direct.Set(t.Context(), "k", "old", oldTTL).Err())
+	atSet(proxy, 2, func() { proxy.Hold(redisproc.Replies) })
+	defer proxy.Heal()
+	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, 300*time.Millisecond)
+	wantError(t, err, redlock.ErrHeld)
 }
 
 func TestOnlyInspectNoticesDeletedKey(t *testing.T) {
@@ -149,6 +220,68 @@ func TestBothLocksOnOneServerBlockEachOther(t *testing.T) {
 	})
 }
 
+// wantTwoHolders checks that locker can take "k" while lockOld holds it.
+func wantTwoHolders(t *testing.T, locker *redlock.Locker, lockOld peerLock) {
+	t.Helper()
+	unlockOld, err := lockOld(t.Context())
+	must(t, err)
+	must(t, acquire(t, locker, "k").Release(t.Context()))
+	unlockOld()
+}
+
+// wantBothExcluded checks that a process that takes lockOld and between's lock excludes
+// both an old process, which calls rival, and one that has only the new lock.
+func wantBothExcluded(t *testing.T, client redis.Cmdable, between *redlock.Locker, final Locks, lockOld, rival peerLock) {
+	t.Helper()
+	must(t, doWithBoth(t.Context(), lockOld, oldTTL, between, "k", func(ctx context.Context, _ *redlock.Lease) error {
+		wantPeerExcluded(t, rival)
+		_, err := final.Lock(t.Context(), "k", ttl, 0)
+		wantError(t, err, redlock.ErrHeld)
+		expiry := time.Now().Add(client.PTTL(ctx, "k").Val())
+		if deadline, ok := ctx.Deadline(); !ok || deadline.After(expiry) {
+			t.Errorf("the work's deadline is %v, but the old lock expires at %v", deadline, expiry)
+		}
+		return nil
+	}))
+}
+
+func TestMigrationFromRing(t *testing.T) {
+	urls, shards := startNodes(t, 3), map[string]string{}
+	for _, url := range urls {
+		shards[url] = strings.TrimPrefix(url, "redis://")
+	}
+	ring := redis.NewRing(&redis.RingOptions{Addrs: shards})
+	defer ring.Close()
+	lockOld := redislockOn(t, ring, "k", nil)
+	sameKeys := dial(t, urls, redlock.Config{})
+	wantTwoHolders(t, sameKeys, lockOld)
+	must(t, sameKeys.Close(t.Context())) // waits for the release on the Ring's shard
+
+	renamed := redlock.Config{KeyPrefix: "lock:"}
+	wantBothExcluded(t, ring, dial(t, urls, renamed), Locks{dial(t, urls, renamed)}, lockOld, lockOld)
+}
+
+func TestMigrationFromShortToken(t *testing.T) {
+	client, url := startServer(t)
+	withToken := func(token string) peerLock { return redislockOn(t, client, "k", &redislock.Options{Token: token}) }
+	// intrude calls redislock with the first character of lease's lock token.
+	intrude := func(lease *redlock.Lease) {
+		unlockOld, err := withToken(string(lease.Token())[:1])(t.Context())
+		must(t, err)
+		unlockOld()
+	}
+	sameKey := acquire(t, newLocks(t, client).Locker, "k")
+	intrude(sameKey)
+	wantError(t, sameKey.Release(t.Context()), redlock.ErrLost)
+
+	renamed := redlock.Config{KeyPrefix: "lock:"}
+	between, final := dial(t, []string{url}, renamed), Locks{dial(t, []string{url}, renamed)}
+	newKey := acquire(t, final.Locker, "k")
+	intrude(newKey)
+	must(t, newKey.Release(t.Context()))
+	wantBothExcluded(t, client, between, final, withToken("1"), withToken("2"))
+}
+
 func TestMigrationOnCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -161,22 +294,8 @@ func TestMigrationOnCluster(t *testing.T) {
 	between, final := newLocks(t, client).Locker, newLocks(t, client)
 
 	forEachPeer(t, client, "k", func(t *testing.T, lockOld peerLock) {
-		// Without the version in between, there are two holders.
-		unlockOld, err := lockOld(t.Context())
-		must(t, err)
-		must(t, acquire(t, final.Locker, "k").Release(t.Context()))
-		unlockOld()
-
-		must(t, doWithBoth(t.Context(), lockOld, oldTTL, between, "k", func(ctx context.Context, _ *redlock.Lease) error {
-			wantPeerExcluded(t, lockOld)
-			_, err := final.Lock(t.Context(), "k", ttl)
-			wantError(t, err, redlock.ErrHeld)
-			expiry := time.Now().Add(client.PTTL(ctx, "k").Val())
-			if deadline, ok := ctx.Deadline(); !ok || deadline.After(expiry) {
-				t.Errorf("the work's deadline is %v, but the old lock expires at %v", deadline, expiry)
-			}
-			return nil
-		}))
+		wantTwoHolders(t, final.Locker, lockOld)
+		wantBothExcluded(t, client, between, final, lockOld, lockOld)
 	})
 
 	tagged, err := redlock.Open(client, redlock.Config{BestEffort: true, KeyPrefix: "{app}:"})
