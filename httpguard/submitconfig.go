@@ -39,7 +39,8 @@ type SubmitConfig struct {
 	RequireLock bool
 
 	// MaxBody is the maximum size of a request body in bytes. Larger requests
-	// are rejected with status 413. If zero, the limit is 1 MiB.
+	// are rejected with status 413, unless they are left to [Idempotent]; see
+	// Keyed. If zero, the limit is 1 MiB.
 	MaxBody int64
 
 	// Intent returns the part of body to compare when detecting duplicates. Set

@@ -20,6 +20,9 @@ const (
 // interrupt a [Locker.TakeOver] that has been sent. If d is not positive, calls make one
 // try, as [Locker.TryAcquire] does.
 //
+// A positive limit also interrupts the first attempt. Even for a free key, it must cover
+// the round trips and, in a new Locker, connecting.
+//
 // When the limit ends a call, [Ran] reports false, and the error wraps [ErrHeld] or
 // [ErrNoQuorum], but no context's error. The result shares all other state with l, and is
 // cheap enough to create for each call.

@@ -97,7 +97,10 @@ func ParseNodes(urls ...string) ([]Node, error) {
 // address, dialer, TLS, credentials, database, client name and protocol in opts, and runs
 // OnConnect first on each connection. As in go-redis, a Username without a Password needs
 // AuthEmptyPassword. It ignores retries, pool sizes and all timeouts but DialTimeout,
-// which limits each reply of the handshake and defaults to one second.
+// which limits connecting and each reply of the handshake, and defaults to one second.
+//
+// A Dialer's connections must honor deadlines. An SSH channel does not, so relay it
+// through [net.Pipe].
 func Redis(opts *redis.Options) Node {
 	return redisnode.New(opts)
 }

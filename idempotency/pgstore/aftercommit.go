@@ -18,7 +18,8 @@ import (
 // The functions run once, in the order of their registration. They run after the connection and
 // the locks of [Hold] are free, and before [idempotency.Guard.Do] returns or the response is sent.
 // A duplicate of the request may be answered earlier. Rolling back to a savepoint cancels none of
-// them. Each gets a context with the values of ctx, no transaction, and a new ExecTimeout.
+// them. Each gets a context with the values of ctx, no transaction, and a new ExecTimeout. A
+// request's uploaded files remain readable until the functions have run.
 //
 // A call after the operation has returned follows the outcome of its transaction too. If ctx does
 // not come from a transactional Guard, AfterCommit calls f(ctx) at once.
