@@ -26,20 +26,26 @@ func (l Locks) Lock(ctx context.Context, key string, ttl, wait time.Duration) (u
 	if err != nil {
 		return nil, err
 	}
-	deadline := time.Now().Add(wait)
-	lease, err := locker.TryAcquire(ctx, key)
-	retry := errors.Is(err, redlock.ErrHeld) || errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
-	if left := time.Until(deadline); retry && left > 0 {
-		first := err
-		lease, err = locker.WithMaxWait(left).Acquire(ctx, key)
-		if e, ok := errors.AsType[*redlock.AttemptError](err); ok && e.Attempts <= 1 && errors.Is(e, redlock.ErrNoQuorum) {
-			err = first // too little time may have been left for a reply
-		}
-	}
+	lease, err := acquireWithin(ctx, locker, key, wait)
 	if err != nil {
 		return nil, err
 	}
 	return func() error { return lease.Release(ctx) }, nil // works even if ctx is done
+}
+
+func acquireWithin(ctx context.Context, locker *redlock.Locker, key string, wait time.Duration) (*redlock.Lease, error) {
+	if wait >= time.Second {
+		return locker.WithMaxWait(wait).Acquire(ctx, key)
+	}
+	start := time.Now()
+	lease, err := locker.TryAcquire(ctx, key)
+	took := time.Since(start)
+	held := errors.Is(err, redlock.ErrHeld) && 2*took < wait // an interrupted retry would report ErrNoQuorum
+	failed := errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
+	if (held || failed) && took < wait {
+		return locker.WithMaxWait(wait-took).Acquire(ctx, key)
+	}
+	return lease, err
 }
 
 func doWithBoth(ctx context.Context, lockOld func(context.Context) (unlock func(), err error), oldTTL time.Duration,

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,8 +16,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 const oldTTL = 5 * time.Minute // above the default MaxTTL
@@ -115,70 +117,81 @@ func TestWrapperKeepsLongTTL(t *testing.T) {
 	}
 }
 
-// startProxy returns a proxy for a new server, a client that bypasses it, and the
-// options of a client that uses it.
-func startProxy(t *testing.T) (*redisproc.Proxy, *redis.Client, *redis.Options) {
+func TestWrapperTakesFreeKeyWithShortWait(t *testing.T) {
 	direct, _ := startServer(t)
 	proxy, err := redisproc.NewProxy(direct.Options().Addr)
 	must(t, err)
 	t.Cleanup(proxy.Close)
-	return proxy, direct, &redis.Options{Addr: proxy.Addr(), DB: direct.Options().DB}
-}
-
-// atSet makes proxy call f before it forwards the nth SET.
-func atSet(proxy *redisproc.Proxy, n int32, f func()) {
-	var sets atomic.Int32
-	proxy.Intercept(func(r redisproc.Request) redisproc.Verdict {
-		if r.Name() == "set" && sets.Add(1) == n {
-			f()
-		}
-		return redisproc.Forward
-	})
-}
-
-func TestWrapperTakesFreeKeyWithShortWait(t *testing.T) {
-	proxy, _, options := startProxy(t)
 	proxy.Away(40 * time.Millisecond) // connecting takes several round trips
-	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, 100*time.Millisecond)
+	_, err = newLocks(t, redis.NewClient(&redis.Options{Addr: proxy.Addr()})).Lock(t.Context(), "k", ttl, 100*time.Millisecond)
 	must(t, err)
 }
 
-func TestWrapperRetriesThroughOutage(t *testing.T) {
-	proxy, _, options := startProxy(t)
-	locks := newLocks(t, redis.NewClient(options))
-	must(t, locks.Locker.Ready(t.Context()))
-	proxy.Cut()
-	_, err := locks.Lock(t.Context(), "k", ttl, 0)
-	wantError(t, err, redlock.ErrNoQuorum)
-	time.AfterFunc(300*time.Millisecond, proxy.Heal)
-	_, err = locks.Lock(t.Context(), "k", ttl, ttl)
-	must(t, err)
+func TestWrapperRetries(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		fault       string
+		lasts, wait time.Duration
+		want        error
+		within      time.Duration
+	}{
+		{"outage", 300 * ms, 0, redlock.ErrNoQuorum, 100 * ms},
+		{"outage", 300 * ms, 900 * ms, nil, 900 * ms},
+		{"outage", 300 * ms, 5000 * ms, nil, 900 * ms},
+		{"suspend", 20 * ms, 900 * ms, nil, 900 * ms},
+		{"holder", 300 * ms, 900 * ms, nil, 900 * ms},
+		{"holder", ttl, 900 * ms, redlock.ErrHeld, 900 * ms},
+		{"holder", ttl, 50 * ms, redlock.ErrHeld, 50 * ms},
+		{"hang", ttl, 100 * ms, redlock.ErrNoQuorum, 5000 * ms},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			nodes, skewed := redlocktest.NewNodes(1), clock.NewSkewed(1)
+			locks := Locks{nodes.Locker(t, redlock.Config{Clock: skewed})}
+			must(t, locks.Locker.Ready(t.Context()))
+			nodes[0].Slow(40 * ms)
+			end := nodes[0].Up
+			switch test.fault {
+			case "outage":
+				nodes[0].Down()
+			case "suspend": // causes ErrTooSlow
+				end = func() { skewed.Suspend(ttl) }
+			case "holder":
+				lease := acquire(t, nodes.Locker(t, redlock.Config{}), "k")
+				end = func() { lease.Release(t.Context()) }
+			case "hang":
+				nodes[0].Slow(ttl)
+			}
+			defer time.AfterFunc(test.lasts, end).Stop()
+			start := time.Now()
+			_, err := locks.Lock(t.Context(), "k", ttl, test.wait)
+			if took := time.Since(start); !errors.Is(err, test.want) || took > test.within {
+				t.Errorf("%s, wait %v: got %v after %v, want %v within %v", test.fault, test.wait, err, took, test.want, test.within)
+			}
+		})
+	}
 }
 
-func TestWrapperRetriesAfterPause(t *testing.T) {
-	proxy, _, _ := startProxy(t)
-	skewed := clock.NewSkewed(1)
-	locks := Locks{dial(t, []string{proxy.Addr()}, redlock.Config{Clock: skewed})}
-	atSet(proxy, 1, func() { skewed.Suspend(ttl) }) // causes ErrTooSlow
-	_, err := locks.Lock(t.Context(), "k", ttl, ttl)
-	must(t, err)
-}
-
-func TestWrapperWaitsForHeldKey(t *testing.T) {
-	proxy, direct, options := startProxy(t)
-	must(t, direct.Set(t.Context(), "k", "old", oldTTL).Err())
-	atSet(proxy, 2, func() { direct.Del(t.Context(), "k") })
-	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, ttl)
-	must(t, err)
-}
-
-func TestWrapperReportsHeldKeyIfRetryIsInterrupted(t *testing.T) {
-	proxy, direct, options := startProxy(t)
-	must(t, direct.Set(t.Context(), "k", "old", oldTTL).Err())
-	atSet(proxy, 2, func() { proxy.Hold(redisproc.Replies) })
-	defer proxy.Heal()
-	_, err := newLocks(t, redis.NewClient(options)).Lock(t.Context(), "k", ttl, 300*time.Millisecond)
-	wantError(t, err, redlock.ErrHeld)
+func TestWrapperServesLongWaitsInOrder(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(1)
+		nodes[0].Slow(time.Millisecond)
+		locks := Locks{nodes.Locker(t, redlock.Config{})}
+		var wg sync.WaitGroup
+		for range 3 {
+			wg.Go(func() {
+				for range 30 { // longer than the others can wait
+					unlock, err := locks.Lock(t.Context(), "k", ttl, time.Second)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					time.Sleep(100 * time.Millisecond)
+					unlock()
+				}
+			})
+		}
+		wg.Wait()
+	})
 }
 
 func TestOnlyInspectNoticesDeletedKey(t *testing.T) {
