@@ -55,8 +55,8 @@ func clientFix(c redis.UniversalClient) string {
 	case *redis.Client:
 		return ""
 	case *redis.Ring:
-		return "; for a Ring, create one node for each shard with Redis; those nodes do not exclude locks taken through the Ring, " +
-			"so to replace such locks, set a new Config.KeyPrefix and deploy twice " +
+		return "; for a Ring, create one node for each shard with Dial or Redis; those nodes do not exclude " +
+			"locks taken through the Ring, so to replace such locks, set a new Config.KeyPrefix and deploy twice " +
 			"(see https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md#deploying-twice)"
 	}
 	return "; for a wrapper, pass the client inside it, and move any prefix that it adds to Config.KeyPrefix"
