@@ -136,7 +136,8 @@ func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 		causes   causes // of a quarantine that ends too soon
 	}{
 		{scenario{name: "DEL", fault: command("del", lockKey)}, []variant{running, fresh}, nil},
-		{scenario{name: "eviction enabled later", prepare: enableEviction, fault: evictLock}, []variant{running}, nil},
+		// Filling the memory takes dozens of commands, which can outlast scenarioTTL on a busy machine.
+		{scenario{name: "eviction enabled later", ttlA: lastingTTL, ttlB: lastingTTL, prepare: enableEviction, fault: evictLock}, []variant{running}, nil},
 		{scenario{name: "clock jumps ahead and back", skewed: true, fault: func(w *world) {
 			w.victim.stepClock(time.Minute)
 			w.victim.Do("get", lockKey) // deletes the expired key
