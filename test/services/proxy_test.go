@@ -221,7 +221,8 @@ func (s *service) answer(args []string, links []link) (reply string, err error) 
 	case "EVALSHA":
 		source, known := s.scripts.Load(cachedScript{shard, args[1]})
 		if !known {
-			return "-NOSCRIPT No matching script. Please use EVAL.\r\n", nil
+			args[1] = digest("unknown") // the server replies NOSCRIPT, unless its ACL denies the call
+			break
 		}
 		args[0], args[1] = "eval", source.(string)
 		fallthrough

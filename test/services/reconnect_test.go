@@ -16,7 +16,9 @@ import (
 // loginPause is how long a connection waits before it asks its provider again.
 const loginPause = time.Second
 
-// A provider supplies the credentials of the user "old", and after rotate those of "new".
+const noAuth = "NOAUTH Authentication required."
+
+// A provider supplies the credentials of the user "old", and once rotated those of "new".
 type provider struct {
 	rotated atomic.Bool
 	calls   atomic.Int64
@@ -51,7 +53,7 @@ func TestBusyLockerReplacesDeadLogin(t *testing.T) {
 	t.Parallel()
 	for name, expire := range map[string]func(*service){
 		"NOPERM": func(s *service) { s.shard(0).Do("acl", "setuser", "old", "reset") },
-		"NOAUTH": func(s *service) { s.rejectOpenConnections("NOAUTH Authentication required.") },
+		"NOAUTH": func(s *service) { s.rejectOpenConnections(noAuth) },
 	} {
 		for _, features := range []string{"Fenced", "Strict", "BestEffort"} {
 			t.Run(name+" "+features, func(t *testing.T) {
@@ -65,7 +67,7 @@ func TestBusyLockerReplacesDeadLogin(t *testing.T) {
 				time.Sleep(loginPause)
 				p.rotated.Store(true)
 				expire(s)
-				if name == "NOPERM" { // calls may fail until the new user has logged in
+				if cfg.Strict { // the marker's probe ends the connection, and fails its batch
 					poll.Until(t, "a renewal", func() bool { return held.Extend(ctx, time.Hour) == nil })
 				}
 				inParallel(t, func(_ int, key string) error {
@@ -85,48 +87,60 @@ func TestReleaseReportsLossAfterNewLogin(t *testing.T) {
 	lease, err := tryAcquire(t, p.nodes(s, false), config(""), "key")
 	check(t, err)
 	time.Sleep(loginPause)
-	s.rejectOpenConnections("NOAUTH Authentication required.")
+	s.rejectOpenConnections(noAuth)
 	s.shard(0).Do("flushall")
 	if err := lease.Release(t.Context()); !errors.Is(err, redlock.ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
 
-// The user may no longer acquire, but can still renew and release.
-func TestDeniedCommandKeepsConnectionWithoutBetterLogin(t *testing.T) {
+// The user may no longer acquire, but can still renew and release. The next one could not.
+func TestConnectionIsKeptWhileItCanRenew(t *testing.T) {
 	t.Parallel()
-	for name, rotated := range map[string]bool{"same user": false, "new user is rejected": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var p provider
-			s, start := startService(t, plainRedis), time.Now()
-			l := newLocker(t, p.nodes(s, false), config(""))
-			held, err := l.TryAcquire(t.Context(), "held")
-			check(t, err)
-			s.shard(0).Do("acl", "setuser", "new", "off")
-			p.rotated.Store(rotated)
-			s.shard(0).Do("acl", "setuser", "old", "-set")
-			poll.Until(t, "a third call of the provider", func() bool {
-				_, err := l.TryAcquire(t.Context(), "key")
-				wantText(t, err, "NOPERM")
-				return p.calls.Load() >= 3
-			})
-			if took := time.Since(start); took < 2*loginPause {
-				t.Errorf("the provider was called three times within %v", took)
-			}
-			check(t, held.Extend(t.Context(), time.Hour))
-			check(t, held.Release(t.Context()))
-			if s.shard(0).Calls("client|kill") > 0 {
-				t.Error("the connection was replaced")
-			}
-		})
+	var p provider
+	s := startService(t, plainRedis)
+	l := newLocker(t, p.nodes(s, false), config(""))
+	held, err := l.TryAcquire(t.Context(), "held")
+	check(t, err)
+	time.Sleep(loginPause)
+	p.rotated.Store(true)
+	s.shard(0).Do("acl", "setuser", "new", "-@all")
+	s.shard(0).Do("acl", "setuser", "old", "-set")
+	_, err = l.TryAcquire(t.Context(), "key")
+	wantText(t, err, "NOPERM")
+	check(t, held.Extend(t.Context(), time.Hour))
+	check(t, held.Release(t.Context()))
+	if n := p.calls.Load(); n != 1 {
+		t.Errorf("got %d logins, want 1", n)
 	}
+}
+
+func TestFailingLoginIsPacedAndLeavesNothingToRelease(t *testing.T) {
+	t.Parallel()
+	var p provider
+	s := startService(t, plainRedis)
+	l := newLocker(t, p.nodes(s, false), config(""))
+	check(t, l.Ready(t.Context()))
+	time.Sleep(loginPause)
+	s.shard(0).Do("acl", "setuser", "old", "reset")
+	start := time.Now()
+	poll.Until(t, "two further logins", func() bool {
+		_, err := l.TryAcquire(t.Context(), "key")
+		wantText(t, err, "WRONGPASS")
+		return p.calls.Load() >= 3
+	})
+	if took := time.Since(start); took < loginPause {
+		t.Errorf("logged in twice within %v", took)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	check(t, l.Close(ctx))
 }
 
 func TestServerThatKeepsRejectingLoginsGetsOneASecond(t *testing.T) {
 	t.Parallel()
 	var p provider
-	s := startService(t, profile{info: plainRedis.info, blocked: map[string]string{"SET": "NOAUTH Authentication required."}})
+	s := startService(t, profile{info: plainRedis.info, blocked: map[string]string{"SET": noAuth, "EVALSHA": noAuth}})
 	start := time.Now()
 	l := newLocker(t, p.nodes(s, false), config(""))
 	poll.Until(t, "a third login", func() bool {

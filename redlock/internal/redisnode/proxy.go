@@ -46,7 +46,7 @@ func isClusterProxy(info map[string]string) bool {
 // replacement looks like any other shard.
 func (c *redisConn) checkRandomShard() error {
 	return c.roundTrip(func(b []byte) []byte {
-		return appendBulkString(appendArrayHeader(b, 1), "info")
+		return appendCommand(b, "info")
 	}, func() error {
 		v, err := c.socket.values.readReply()
 		if err != nil {

@@ -181,7 +181,6 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 		c.Close()
 		return nil, err
 	}
-	c.watchLogin(n)
 	return c, nil
 }
 

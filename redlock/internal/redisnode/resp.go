@@ -245,3 +245,11 @@ func (r *respReader) readBulk(n int) ([]byte, error) {
 	}
 	return text, nil
 }
+
+func appendCommand(b []byte, words ...string) []byte {
+	b = appendArrayHeader(b, len(words))
+	for _, word := range words {
+		b = appendBulkString(b, word)
+	}
+	return b
+}
