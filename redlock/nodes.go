@@ -102,8 +102,9 @@ func ParseNodes(urls ...string) ([]Node, error) {
 // handshake, and defaults to one second.
 //
 // A CredentialsProvider is called for each attempt to connect. If the server later replies
-// NOAUTH, or no longer lets the user run scripts, the node reconnects, at most once a second.
-// It keeps a connection on which it can still renew and release locks.
+// NOAUTH, or no longer lets the user run scripts, the node tries a new login once a second,
+// and reconnects if that works. A rejected health check, or a rejected probe of
+// [Config.Strict], ends the connection at once.
 //
 // A Dialer's connections must honor deadlines. An SSH channel does not, so relay it
 // through [net.Pipe].
@@ -197,8 +198,7 @@ func (c *core) laneConfig(i int, n Node, nodeTimeout time.Duration) lane.Config 
 		Stall: max(2*nodeTimeout, min(250*time.Millisecond, cfg.TTL/10)),
 		Limit: max(min(cfg.MaxTTL, 5*time.Second), 2*nodeTimeout),
 
-		IsOutage:     rediserr.IsClusterDown,
-		IsStaleLogin: redisnode.IsStaleLogin,
+		IsOutage: rediserr.IsClusterDown,
 
 		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 		Changed: func(up bool, why error) {

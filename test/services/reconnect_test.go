@@ -3,6 +3,8 @@ package services
 import (
 	"context"
 	"errors"
+	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // loginPause is how long a connection waits before it asks its provider again.
@@ -70,6 +73,8 @@ func TestBusyLockerReplacesDeadLogin(t *testing.T) {
 				if cfg.Strict { // the marker's probe ends the connection, and fails its batch
 					poll.Until(t, "a renewal", func() bool { return held.Extend(ctx, time.Hour) == nil })
 				}
+				_, err = l.TryAcquire(ctx, "first") // other calls may fail while this one tries the new login
+				check(t, err)
 				inParallel(t, func(_ int, key string) error {
 					return l.TryDo(ctx, key, func(context.Context, *redlock.Lease) error { return nil })
 				})
@@ -94,7 +99,7 @@ func TestReleaseReportsLossAfterNewLogin(t *testing.T) {
 	}
 }
 
-// The user may no longer acquire, but can still renew and release. The next one could not.
+// The user may no longer acquire, but can still renew and release.
 func TestConnectionIsKeptWhileItCanRenew(t *testing.T) {
 	t.Parallel()
 	var p provider
@@ -104,7 +109,6 @@ func TestConnectionIsKeptWhileItCanRenew(t *testing.T) {
 	check(t, err)
 	time.Sleep(loginPause)
 	p.rotated.Store(true)
-	s.shard(0).Do("acl", "setuser", "new", "-@all")
 	s.shard(0).Do("acl", "setuser", "old", "-set")
 	_, err = l.TryAcquire(t.Context(), "key")
 	wantText(t, err, "NOPERM")
@@ -115,42 +119,94 @@ func TestConnectionIsKeptWhileItCanRenew(t *testing.T) {
 	}
 }
 
-func TestFailingLoginIsPacedAndLeavesNothingToRelease(t *testing.T) {
+func TestConnectionIsKeptUntilNewLoginWorks(t *testing.T) {
+	t.Parallel()
+	for _, rule := range []string{"reset", "-@all"} {
+		t.Run(rule, func(t *testing.T) {
+			t.Parallel()
+			var p provider
+			s, start := startService(t, plainRedis), time.Now()
+			l := newLocker(t, p.nodes(s, false), config(""))
+			held, err := l.TryAcquire(t.Context(), "held")
+			check(t, err)
+			s.shard(0).Do("acl", "setuser", "old", rule)
+			poll.Until(t, "a third login", func() bool {
+				_, err := l.TryAcquire(t.Context(), "key")
+				wantText(t, err, "NOPERM")
+				return p.calls.Load() >= 3
+			})
+			if took := time.Since(start); took < 2*loginPause {
+				t.Errorf("logged in three times within %v", took)
+			}
+			s.shard(0).Do("acl", "setuser", "old", "resetpass", "~*", "+@all")
+			check(t, held.Release(t.Context()))
+		})
+	}
+}
+
+// If an acquire might still run on a connection that cannot be killed, Close waits for its TTL.
+func TestNewLoginLeavesNoAcquireUncertain(t *testing.T) {
 	t.Parallel()
 	var p provider
-	s := startService(t, plainRedis)
+	s := startService(t, profile{info: plainRedis.info, blocked: unknown("CLIENT KILL")})
 	l := newLocker(t, p.nodes(s, false), config(""))
 	check(t, l.Ready(t.Context()))
 	time.Sleep(loginPause)
-	s.shard(0).Do("acl", "setuser", "old", "reset")
-	start := time.Now()
-	poll.Until(t, "two further logins", func() bool {
-		_, err := l.TryAcquire(t.Context(), "key")
-		wantText(t, err, "WRONGPASS")
-		return p.calls.Load() >= 3
-	})
-	if took := time.Since(start); took < loginPause {
-		t.Errorf("logged in twice within %v", took)
-	}
+	s.rejectOpenConnections(noAuth)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+	inParallel(t, func(_ int, key string) error {
+		return l.Do(ctx, key, func(context.Context, *redlock.Lease) error { return nil })
+	})
 	check(t, l.Close(ctx))
+	if ctx.Err() != nil {
+		t.Error("Close waited until its deadline")
+	}
 }
 
-func TestServerThatKeepsRejectingLoginsGetsOneASecond(t *testing.T) {
+// A hookedConn calls beforeRead at each Read.
+type hookedConn struct {
+	net.Conn
+	beforeRead func()
+}
+
+func (c hookedConn) Read(b []byte) (int, error) {
+	c.beforeRead()
+	return c.Conn.Read(b)
+}
+
+func TestNewLoginAwaitsOutstandingReplies(t *testing.T) {
 	t.Parallel()
-	var p provider
-	s := startService(t, profile{info: plainRedis.info, blocked: map[string]string{"SET": noAuth, "EVALSHA": noAuth}})
-	start := time.Now()
-	l := newLocker(t, p.nodes(s, false), config(""))
-	poll.Until(t, "a third login", func() bool {
-		_, err := l.TryAcquire(t.Context(), "key")
-		wantText(t, err, "NOAUTH")
-		return p.calls.Load() >= 3
-	})
-	if took := time.Since(start); took < 2*loginPause {
-		t.Errorf("logged in three times within %v", took)
+	ctx, s := t.Context(), startService(t, plainRedis)
+	release := func(key string) []*node.Op { return []*node.Op{{Kind: node.OpRelease, Key: key, Token: "token"}} }
+	late, reading := release("late"), make(chan struct{})
+	var conn node.Conn
+	var delay atomic.Bool
+	var sender sync.WaitGroup
+	dial := func(_ context.Context, network, addr string) (net.Conn, error) {
+		if conn != nil { // the new login is being tried
+			delay.Store(true)
+			sender.Go(func() { conn.Send(ctx, late) })
+			<-reading
+		}
+		socket, err := net.Dial(network, addr)
+		return hookedConn{socket, func() {
+			if delay.Swap(false) {
+				close(reading)
+				time.Sleep(200 * time.Millisecond)
+			}
+		}}, err
 	}
+	defaultUser := func() (user, password string) { return "", "" }
+	opts := &redis.Options{Addr: s.addr(), DialTimeout: patience, Dialer: dial, CredentialsProvider: defaultUser}
+	conn, err := redlock.Redis(opts).Connect(ctx, patience)
+	check(t, err)
+	defer conn.Close()
+	time.Sleep(loginPause)
+	s.rejectOpenConnections(noAuth)
+	wantText(t, conn.Send(ctx, release("first")), noAuth)
+	sender.Wait()
+	wantText(t, late[0].Reply.Err, noAuth)
 }
 
 func TestNarrowACLKeepsLogin(t *testing.T) {

@@ -237,10 +237,9 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 	next := down
 	if previous == working {
 		next = l.recordConnectionLoss(now, stopping)
-		l.staleLogin = l.IsStaleLogin != nil && l.IsStaleLogin(err)
 	}
 	longOutage := l.IsOutage != nil && l.IsOutage(err) && now.Lower(l.lostAt) > briefOutage
-	unlikelyToRecoverSoon := barred || longOutage || l.staleLogin
+	unlikelyToRecoverSoon := barred || longOutage
 	l.failsFast = !unlikelyToRecoverSoon && !stopping && now.Lower(begun) < slowFailure
 	if previous == retryRequested && l.failsFast {
 		// The failed attempt began before the request, and the node may have returned since.

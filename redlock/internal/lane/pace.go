@@ -22,7 +22,7 @@ const (
 	// needed, and MaxIdlePause is the longest.
 	IdlePause, MaxIdlePause = time.Second, IdlePause + idleJitter
 	// BarredPause is the delay before reconnecting to a node that is reachable
-	// but not eligible to vote, whose outage has outlasted briefOutage, or whose login is stale.
+	// but not eligible to vote, or whose outage has outlasted briefOutage.
 	BarredPause = time.Second
 
 	idleJitter = IdlePause / 4
@@ -39,7 +39,7 @@ const (
 // If the lane is down, it attempts to connect at once and queues calls until that attempt
 // ends. It does not if the node was needed within LaterPause, which limits the rate of
 // attempts. Nor does it if the previous attempt was slow to fail, which would delay the
-// callers, or if the node is unlikely to recover soon; see Lane.failsFast.
+// callers, or if the node is barred or in a long outage; see Lane.failsFast.
 func (l *Lane) Need() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()

@@ -10,6 +10,7 @@ type background struct {
 	watches []func(context.Context)
 	once    sync.Once
 	running sync.WaitGroup
+	ctx     context.Context    // set by start, and done after stop
 	cancel  context.CancelFunc // set by once
 }
 
@@ -20,10 +21,9 @@ func (b *background) add(watch func(context.Context)) { b.watches = append(b.wat
 // lead here, so the connections of Init, Audit and subscriptions watch nothing.
 func (b *background) start() {
 	b.once.Do(func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		b.cancel = cancel
+		b.ctx, b.cancel = context.WithCancel(context.Background())
 		for _, watch := range b.watches {
-			b.running.Go(func() { watch(ctx) })
+			b.running.Go(func() { watch(b.ctx) })
 		}
 	})
 }

@@ -156,6 +156,9 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	c.socket.onReply = replyRecorder(ctx)
 	c.socket.miniredis = n.miniredis
 	c.watch = n.newHostWatch(c, &trace)
+	if opts.CredentialsProvider != nil || opts.CredentialsProviderContext != nil {
+		c.newLogin = n.Connect
+	}
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
 	}
