@@ -154,7 +154,7 @@ func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
 		}
 		n, err := redisnode.Bind(n, redisnode.Binding{
 			Index: i, KeyPrefix: cfg.KeyPrefix, FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot, Mode: cfg.mode(),
-			AllowUnidentified: cfg.AllowUnidentified,
+			AllowUnidentified: cfg.AllowUnidentified, NodeTimeout: cfg.NodeTimeout,
 		})
 		if err != nil {
 			return nil, invalidf("node %d of %d: %w", i+1, len(nodes), err)

@@ -209,6 +209,43 @@ func TestNewLoginAwaitsOutstandingReplies(t *testing.T) {
 	wantText(t, late[0].Reply.Err, noAuth)
 }
 
+func TestServerThatKeepsRejectingLoginsGetsOneASecond(t *testing.T) {
+	t.Parallel()
+	var p provider
+	s := startService(t, profile{info: plainRedis.info, blocked: map[string]string{"SET": noAuth, "EVALSHA": noAuth}})
+	start := time.Now()
+	l := newLocker(t, p.nodes(s, false), config(""))
+	poll.Until(t, "a third login", func() bool {
+		_, err := l.TryAcquire(t.Context(), "key")
+		wantText(t, err, "NOAUTH")
+		return p.calls.Load() >= 3
+	})
+	if took := time.Since(start); took < 2*loginPause {
+		t.Errorf("logged in three times within %v", took)
+	}
+}
+
+func TestHungProviderDelaysNoCall(t *testing.T) {
+	t.Parallel()
+	s, cfg := startService(t, plainRedis), config("")
+	cfg.NodeTimeout = 0
+	var hung atomic.Bool
+	credentials := func() (user, password string) {
+		if hung.Load() {
+			<-t.Context().Done()
+		}
+		return "", ""
+	}
+	n := redlock.Redis(&redis.Options{Addr: s.addr(), DialTimeout: patience, CredentialsProvider: credentials})
+	l := newLocker(t, []redlock.Node{n}, cfg)
+	check(t, l.Ready(t.Context()))
+	time.Sleep(loginPause)
+	hung.Store(true)
+	s.rejectOpenConnections(noAuth)
+	_, err := l.TryAcquire(t.Context(), "key")
+	wantText(t, err, noAuth)
+}
+
 func TestNarrowACLKeepsLogin(t *testing.T) {
 	t.Parallel()
 	var p provider

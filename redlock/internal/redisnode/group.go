@@ -1,6 +1,7 @@
 package redisnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,7 @@ type Binding struct {
 	Mode      lockmode.Mode
 
 	AllowUnidentified bool
+	NodeTimeout       time.Duration // zero for the default
 }
 
 // Bind returns a node that reaches the same server as n, for the Locker that b
@@ -68,6 +70,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
 	bound.keys.prefix = b.KeyPrefix
 	bound.mode = b.Mode
+	bound.loginWait = cmp.Or(b.NodeTimeout/4, defaultLoginWait)
 	bound.miniredis.enabled = b.AllowUnidentified || b.Mode == lockmode.BestEffort
 	bound.flagKey = bound.keys.tagKey(b.FlagKey)
 	if n.failsOver && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -37,32 +38,96 @@ func rejectsLogin(err error) bool {
 	return rediserr.Is(err) && deniedLockCommand.MatchString(err.Error())
 }
 
-// checkLogin ends the connection with errStaleLogin if only a new login can run scripts.
-// It does nothing without a provider, or unless a check is due.
-func (c *redisConn) checkLogin(key string) error {
-	if c.newLogin == nil || !c.checkingLogin.TryLock() {
-		return nil
-	}
-	defer c.checkingLogin.Unlock()
-	if min(time.Since(c.opened), time.Since(c.loginChecked)) < loginPause {
-		return nil
-	}
-	c.loginChecked = time.Now()
-	denial, err := c.tryScript(key)
-	if denial == nil || !c.newLoginWorks(key) {
-		return err
-	}
-	return c.closeAfterReplies(fmt.Errorf("%w: %w", errStaleLogin, denial))
+// defaultLoginWait is too short for a lane to take a reply as overdue.
+const defaultLoginWait = 20 * time.Millisecond
+
+// loginChecks is the state of a connection's checks of its login. It is zero without a provider.
+type loginChecks struct {
+	requests chan loginCheck
+	wait     time.Duration // how long a denied flight may take, including its round trip
+
+	mu     sync.Mutex // guards latest
+	latest loginCheck
 }
 
-// newLoginWorks reports whether a new connection can run scripts. Close interrupts it.
-func (c *redisConn) newLoginWorks(key string) bool {
-	trial, err := c.newLogin(c.background.ctx, c.limit)
+type loginCheck struct {
+	key   string
+	began time.Time
+	done  chan struct{}
+}
+
+// watchLogin makes c run the checks that checkLogin requests. A check ends the connection with
+// errStaleLogin if only a new login to n can run scripts.
+func (c *redisConn) watchLogin(n *redisNode) {
+	c.login.requests = make(chan loginCheck, 1)
+	c.login.wait = cmp.Or(n.loginWait, c.limit)
+	c.login.latest.began = c.opened
+	c.background.add(func(ctx context.Context) {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case check := <-c.login.requests:
+				denial, _ := c.tryScript(check.key) // an error has ended the connection
+				if denial != nil && n.newLoginWorks(ctx, check.key, c.limit) {
+					c.closeAfterReplies(fmt.Errorf("%w: %w", errStaleLogin, denial))
+				}
+				close(check.done)
+			}
+		}
+	})
+}
+
+// request starts a check if one is due, and reports whether it did.
+func (l *loginChecks) request(key string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.requests == nil || !isClosed(l.latest.done) || time.Since(l.latest.began) < loginPause {
+		return false
+	}
+	l.latest = loginCheck{key, time.Now(), make(chan struct{})}
+	l.requests <- l.latest
+	return true
+}
+
+// checkLogin requests a check for a denied flight. It waits briefly, and returns an error if the
+// login has proved stale, so that the flight is resent. A slower check helps only later flights.
+func (c *redisConn) checkLogin(key string) error {
+	if !c.login.request(key) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.login.wait-c.peer.RoundTrip)
+	defer cancel()
+	c.awaitLoginCheck(ctx)
+	if err := c.closeReason(); errors.Is(err, errStaleLogin) {
+		return err
+	}
+	return nil
+}
+
+// awaitLoginCheck waits until no check is running, ctx is done or Close is called.
+func (c *redisConn) awaitLoginCheck(ctx context.Context) {
+	c.login.mu.Lock()
+	done := c.login.latest.done
+	c.login.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-c.background.ctx.Done():
+	}
+}
+
+// newLoginWorks reports whether a new connection can run scripts.
+func (n *redisNode) newLoginWorks(ctx context.Context, key string, limit time.Duration) bool {
+	trial, err := n.Connect(ctx, limit)
 	if err != nil {
 		return false
 	}
 	defer trial.Close()
-	defer context.AfterFunc(c.background.ctx, func() { trial.Close() })()
+	defer context.AfterFunc(ctx, func() { trial.Close() })()
 	denial, err := trial.(*redisConn).tryScript(key)
 	return denial == nil && err == nil
 }
@@ -86,13 +151,12 @@ func (c *redisConn) tryScript(key string) (denial, err error) {
 }
 
 // closeAfterReplies ends the connection once all requests that were sent have their replies, so
-// that no outcome is uncertain. Later requests fail unsent. It returns why.
-func (c *redisConn) closeAfterReplies(why error) error {
+// that no outcome is uncertain. Later requests fail unsent.
+func (c *redisConn) closeAfterReplies(why error) {
 	c.writing.Lock()
 	c.writeErr = cmp.Or(c.writeErr, why)
 	lastDone := c.lastDone
 	c.writing.Unlock()
 	<-lastDone
 	c.closeWithError(why)
-	return why
 }

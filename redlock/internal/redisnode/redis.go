@@ -52,6 +52,7 @@ type redisNode struct {
 	connecting chan struct{}      // semaphore that limits unfinished attempts to connect
 	contact    *redisaddr.Contact // shared with the node's copies
 	mode       lockmode.Mode      // set by Bind
+	loginWait  time.Duration      // set by Bind
 	flagKey    string             // set by Bind
 	miniredis  miniredisCheck     // set by Bind, and copied to each connection
 	keys       keyspace           // its prefix is set by Bind
@@ -157,7 +158,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	c.socket.miniredis = n.miniredis
 	c.watch = n.newHostWatch(c, &trace)
 	if opts.CredentialsProvider != nil || opts.CredentialsProviderContext != nil {
-		c.newLogin = n.Connect
+		c.watchLogin(n)
 	}
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
