@@ -54,9 +54,9 @@ func (t *credentialUpdates) close() {
 func appendLogin(b []byte, c auth.Credentials) []byte {
 	user, password := c.BasicAuth()
 	if user == "" {
-		return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "auth"), password)
+		return appendCommand(b, "auth", password)
 	}
-	return appendBulkString(appendBulkString(appendBulkString(appendArrayHeader(b, 3), "auth"), user), password)
+	return appendCommand(b, "auth", user, password)
 }
 
 // readAuthReply reads the reply to AUTH. A rejection is returned as an error,

@@ -237,8 +237,7 @@ var retireSource string
 func (c *redisConn) leave(moved *movedError, flight []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
 		if c.mode == lockmode.Strict && moved.replaced {
-			b = appendBulkString(appendBulkString(appendArrayHeader(b, 4), "eval"), retireSource)
-			b = appendBulkString(appendBulkString(b, "1"), c.keys.slotKey())
+			b = appendCommand(b, "eval", retireSource, "1", c.keys.slotKey())
 		}
 		return b
 	}, func() error { return moved })

@@ -96,10 +96,7 @@ func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
 		kind := cmp.Or(known[t.args[0]], known[t.target])
 		if kind == rediserr.Other {
 			err := c.roundTrip(func(b []byte) []byte {
-				b = appendArrayHeader(b, len(t.args))
-				for _, arg := range t.args {
-					b = appendBulkString(b, arg)
-				}
+				b = appendCommand(b, t.args...)
 				return b
 			}, func() error {
 				_, err := c.socket.values.readMessage()

@@ -26,8 +26,7 @@ func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
 	channel = c.keys.tagChannel(channel)
 	c.channel = channel
 	err := c.roundTrip(func(b []byte) []byte {
-		b = appendBulkString(appendBulkString(appendArrayHeader(b, 3), "publish"), channel)
-		return c.appendSubscribe(appendBulkString(b, ""))
+		return c.appendSubscribe(appendCommand(b, "publish", channel, ""))
 	}, func() error {
 		_, published := c.socket.values.readMessage()
 		if published != nil && !rediserr.Is(published) {
@@ -44,7 +43,7 @@ func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
 }
 
 func (c *redisConn) appendSubscribe(b []byte) []byte {
-	return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "subscribe"), c.channel)
+	return appendCommand(b, "subscribe", c.channel)
 }
 
 // errNewCredentials ends a subscription, because a subscribed connection cannot
