@@ -94,7 +94,9 @@ func (a access) WasFreed(ctx context.Context, held any) bool {
 	switch why := lease.endCause(); {
 	case errors.Is(why, errNotHeld):
 		return true
-	case errors.Is(why, ErrReleased), !l.beginCall():
+	case errors.Is(why, ErrReleased):
+		return lease.awaitReleaseLoss() != nil
+	case !l.beginCall():
 		return false
 	}
 	defer l.endCall()
