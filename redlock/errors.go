@@ -252,7 +252,7 @@ func (l *Locker) explainHang(e *AttemptError) *AttemptError {
 		return e
 	}
 	if held || len(e.Votes) == 0 {
-		e.Votes = l.silentVotes()
+		e.Votes = l.uniformVotes(quorum.Unknown, round.ErrSilent)
 	}
 	e.causes, e.Local = []error{e.causes[0], ErrNoQuorum}, false
 	return e

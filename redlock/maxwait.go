@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // Special values of Locker.maxWait.
@@ -159,6 +160,20 @@ func (l *Locker) explainWaitLimit(e *AttemptError, limit waitLimitError, now clo
 	// yielding. The latter is not ErrHeld either: a caller may skip work that nobody else does.
 	e.causes = []error{limit, ErrNoQuorum}
 	if len(e.Votes) == 0 {
-		e.Votes = l.silentVotes()
+		e.Votes = l.unaskedVotes(time.Duration(limit), now)
 	}
+}
+
+var errNotAskedInTime = errors.New("not asked before the wait ended")
+
+// unaskedVotes returns the votes of a call that has waited for limit without an attempt of its
+// own. A node has timed out only if it has kept other calls waiting for most of that time.
+func (l *Locker) unaskedVotes(limit time.Duration, now clock.Instant) []Vote {
+	votes, _ := l.nodeStatusWithin(limit-limit/2, now)
+	for i := range votes {
+		if votes[i].Err == round.ErrNotAwaited {
+			votes[i].Err = errNotAskedInTime
+		}
+	}
+	return votes
 }

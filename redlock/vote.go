@@ -72,10 +72,10 @@ func (l *Locker) exportVotes(cast []round.Vote) []Vote {
 	return votes
 }
 
-// silentVotes returns the votes of a call that no node has replied to.
-func (l *Locker) silentVotes() []Vote {
-	silent := round.Vote{Vote: quorum.Unknown, Reply: &Reply{Err: round.ErrSilent}}
-	return l.exportVotes(slices.Repeat([]round.Vote{silent}, l.nodes.Len()))
+// uniformVotes returns the same vote and error for every node.
+func (l *Locker) uniformVotes(vote quorum.Vote, why error) []Vote {
+	cast := round.Vote{Vote: vote, Reply: &Reply{Err: why}}
+	return l.exportVotes(slices.Repeat([]round.Vote{cast}, l.nodes.Len()))
 }
 
 // longestValue returns the length of the longest value that a node has reported.

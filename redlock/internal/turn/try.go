@@ -17,7 +17,7 @@ type Try struct {
 
 // Begin starts an attempt on key that bypasses the queue, and reports whether
 // it did. If so, the caller must call [Queue.End]. Otherwise, other is the
-// attempt already in progress, or nil if this process holds the key. resumes
+// attempt or release to wait for, or nil if this process holds the key. resumes
 // indicates that the attempt is for an existing lease.
 func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, other *Try) {
 	q.mu.Lock()
@@ -26,6 +26,11 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	switch {
 	case e.isHeld(now):
 		return false, nil
+	case !e.outOfTurn && e.isAboutToRelease():
+		if e.release == nil {
+			e.release = &Try{Done: make(chan struct{}), Resumes: true}
+		}
+		return false, e.release
 	case !e.outOfTurn:
 		e.outOfTurn, e.resumes = true, resumes
 		return true, nil
@@ -50,4 +55,12 @@ func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) 
 	}
 	e.outOfTurn, e.try = false, nil
 	q.advance(key, e)
+}
+
+// wakeTries lets the callers proceed that Begin has told to wait for a release.
+func (e *entry) wakeTries() {
+	if e.release != nil {
+		close(e.release.Done)
+		e.release = nil
+	}
 }
