@@ -40,8 +40,8 @@ func TestNodeThatBecomesSlowTakesOneRoundTrip(t *testing.T) {
 	}
 }
 
-// A call that follows makes TCP repeat a lost packet. But it cannot be withdrawn.
-func TestFewCallsFollowUnexpectedlyLateFlight(t *testing.T) {
+// A health check makes TCP repeat a lost packet. So would a call, but it cannot be withdrawn.
+func TestOnlyHealthChecksFollowUnexpectedlyLateFlight(t *testing.T) {
 	for custom, want := range map[bool][]int{false: {1, 2, 3, 4, 4, 4}, true: {1, 1, 1, 1, 1, 1}} {
 		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -56,12 +56,15 @@ func TestFewCallsFollowUnexpectedlyLateFlight(t *testing.T) {
 			leases := acquireMany(t, l, 100)
 			var got []int
 			for range want {
-				got = append(got, mem[2].Asked())
+				got = append(got, mem[2].Unread())
 				time.Sleep(5 * time.Millisecond)
 			}
 			time.Sleep(2 * time.Second)
-			if !slices.Equal(got, want) || mem[2].Asked() != slices.Max(want) {
-				t.Errorf("custom %t: every 5 ms, the node had %v operations and finally %d, want %v", custom, got, mem[2].Asked(), want)
+			if !slices.Equal(got, want) || mem[2].Unread() != slices.Max(want) {
+				t.Errorf("custom %t: every 5 ms, the node had %v batches and finally %d, want %v", custom, got, mem[2].Unread(), want)
+			}
+			if ops := mem[2].Asked(); ops != 1 {
+				t.Errorf("custom %t: the node got %d operations, want 1", custom, ops)
 			}
 			for _, lease := range leases {
 				lease.Release(t.Context())
@@ -75,7 +78,7 @@ func TestFewCallsFollowUnexpectedlyLateFlight(t *testing.T) {
 	}
 }
 
-func TestNoCallFollowsAfterNodeTimeout(t *testing.T) {
+func TestNothingFollowsAfterNodeTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -85,8 +88,8 @@ func TestNoCallFollowsAfterNodeTimeout(t *testing.T) {
 		time.Sleep(l.nodeTimeout + time.Millisecond)
 		acquire(t, l, "queued")
 		time.Sleep(l.nodeTimeout / 2)
-		if got := mem[2].Asked(); got != 1 {
-			t.Errorf("the hung node got %d operations, want 1", got)
+		if got := mem[2].Unread(); got != 1 {
+			t.Errorf("the hung node got %d batches, want 1", got)
 		}
 	})
 }

@@ -287,6 +287,14 @@ func (n *Node) Asked() int {
 	return n.asked
 }
 
+// Unread returns the number of batches that the node has yet to execute, including health
+// checks.
+func (n *Node) Unread() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.waiting)
+}
+
 // Kills returns the client IDs passed to Conn.Kill, except in calls that NoKill
 // or KillsNothing suppressed.
 func (n *Node) Kills() []int64 {

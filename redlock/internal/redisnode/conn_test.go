@@ -354,10 +354,7 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 					flighttest.Send(t, warm, flighttest.Acquire("k", "t", time.Minute), flighttest.Extend("w", "t", time.Minute), flighttest.Release("w", "t")) // loads the scripts
 					warm.Close()
 
-					command := map[node.OpKind]string{node.OpAcquire: "set", node.OpInspect: "pttl"}[op.Kind]
-					if command == "" {
-						command = "evalsha"
-					}
+					command := map[node.OpKind]string{node.OpAcquire: "set", node.OpExtend: "eval", node.OpInspect: "pttl", node.OpRelease: "evalsha"}[op.Kind]
 					c := flighttest.Connect(t, n, 300*time.Millisecond)
 					before := len(s.Log(command))
 					fault(s, command)

@@ -107,7 +107,7 @@ func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
 		return nil, err
 	}
 	var place node.Reply
-	if v.kind == valueError && bytes.HasPrefix(v.text, []byte("NOSCRIPT")) {
+	if v.isError("NOSCRIPT") {
 		c.fairCached.Store(false)
 	} else if v.kind == valueList && v.n == 2 {
 		place, err = r.readPlace()

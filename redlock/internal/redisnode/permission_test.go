@@ -58,8 +58,8 @@ func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, com
 			t.Errorf("without %s: %v", command, errs)
 		}
 	}
-	if errs := run(t, commands); !slices.ContainsFunc(errs, isACLError) {
-		t.Errorf("without INFO and PING: got %v, want a permission error", errs)
+	if errs := run(t, commands); errs != nil {
+		t.Errorf("without INFO and PING: got %v, want no errors", errs)
 	}
 }
 

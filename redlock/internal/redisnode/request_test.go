@@ -39,7 +39,7 @@ func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
 			}
 			key := fmt.Sprint(i)
 			flighttest.Send(t, c, flighttest.Acquire(key, "a", test.ttl), flighttest.Extend(key, "a", test.ttl))
-			sets, calls := s.Log("set"), s.Log("evalsha")
+			sets, calls := s.Log("set"), s.Log("eval", "evalsha")
 			if args := sets[len(sets)-1].Args; !slices.Equal(args, []string{key, "a", "nx", "px", test.want, "get"}) {
 				t.Errorf("%v: SET %q", test.ttl, args)
 			}
@@ -83,8 +83,8 @@ func TestFencedFlightBatchesScriptCalls(t *testing.T) {
 				flighttest.CheckFenced(t, flighttest.Connect(t, New(o), flighttest.Limit), lane.MaxFlight, func(key string) string { return string(flighttest.TokenOn(s, key)) })
 				n := len(s.Log("eval", "evalsha"))
 				switch {
-				case !kind.Server.Cluster && n != 2*4+3: // three scripts are resent after NOSCRIPT
-					t.Errorf("got %d script calls, want one per flight plus three resends", n)
+				case !kind.Server.Cluster && n != 2*4+2: // two scripts are resent after NOSCRIPT
+					t.Errorf("got %d script calls, want one per flight plus two resends", n)
 				case kind.Server.Cluster && n < 2*4*lane.MaxFlight:
 					t.Errorf("got %d script calls, want at least one per operation", n)
 				}

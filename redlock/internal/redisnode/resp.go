@@ -43,6 +43,11 @@ type value struct {
 	text []byte // valid until the next read
 }
 
+// isError reports whether v is an error reply that starts with prefix.
+func (v value) isError(prefix string) bool {
+	return v.kind == valueError && bytes.HasPrefix(v.text, []byte(prefix))
+}
+
 type valueKind uint8
 
 const (

@@ -1,0 +1,87 @@
+package redisnode
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quorumlock/quorumlock/internal/lockmode"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// healthCommand returns the command of a health check.
+func (c *redisConn) healthCommand() []string {
+	if c.peer.RunID == "" {
+		return []string{"ping"}
+	}
+	return []string{"info", "replication"}
+}
+
+// Nudge sends a health check and discards its reply. The connection is in use, and must not
+// end over a command that its operations do not need.
+func (c *redisConn) Nudge(context.Context) error {
+	return c.roundTrip(func(b []byte) []byte {
+		return appendCommand(b, c.healthCommand()...)
+	}, func() error {
+		v, err := c.socket.values.readReply()
+		if err != nil {
+			return err
+		}
+		return c.socket.values.skipElements(v)
+	})
+}
+
+// checkHealth runs the health check of an idle connection.
+func (c *redisConn) checkHealth(last *probe) error {
+	denied, err := c.ping(last)
+	if err == nil && denied {
+		return c.checkLogin("") // the user may have lost all rights
+	}
+	return err
+}
+
+// ping checks that the node is alive and that its replication state is
+// unchanged. A node can become a replica and then a master again without
+// closing any connection. denied reports that the node is alive, but denies PING.
+func (c *redisConn) ping(last *probe) (denied bool, err error) {
+	unidentified := c.peer.RunID == ""
+	behindCodis := false
+	err = c.roundTrip(func(b []byte) []byte {
+		return last.appendTo(appendCommand(b, c.healthCommand()...))
+	}, func() error {
+		v, err := c.socket.values.readReply()
+		switch {
+		case err != nil:
+			return err
+		case unidentified && v.isError("NOPERM "):
+			denied = true
+			return last.read(&c.socket.values)
+		case unidentified && (v.kind != valueError || v.isError("MISCONF ")): // the node is alive
+			return last.read(&c.socket.values)
+		case v.isError("ERR backend server "): // Codis takes the section for an address
+			behindCodis = true
+			return last.read(&c.socket.values)
+		case v.kind == valueError:
+			return rediserr.Error(v.text)
+		}
+		if err := c.checkReplication(peerFromInfo(parseInfo(string(v.text)))); err != nil {
+			return err
+		}
+		return last.read(&c.socket.values)
+	})
+	if err == nil && behindCodis && c.mode != lockmode.BestEffort {
+		return false, c.checkRandomShard()
+	}
+	return denied, err
+}
+
+// checkReplication returns an error if the server, which now describes itself as is, has been a
+// replica since the handshake.
+func (c *redisConn) checkReplication(is node.Peer) error {
+	// A promoted master's ReplicationID becomes empty when it frees its backlog.
+	replaced := is.ReplicationID != "" && is.ReplicationID != c.peer.ReplicationID
+	if is.Replica != c.peer.Replica || replaced {
+		return errors.New("node became a replica, at least temporarily")
+	}
+	return nil
+}
