@@ -3,11 +3,13 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
@@ -36,4 +38,52 @@ func TestTryDoRunsImmediatelyOrFails(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestDoReportsLossThatOwnReleaseFinds(t *testing.T) {
+	type work = func(context.Context, *redlock.Lease) error
+	forms := map[string]func(context.Context, *redlock.Locker, work) error{
+		"Do":       func(ctx context.Context, l *redlock.Locker, fn work) error { return l.Do(ctx, "k", fn) },
+		"TryDo":    func(ctx context.Context, l *redlock.Locker, fn work) error { return l.TryDo(ctx, "k", fn) },
+		"DoShared": func(ctx context.Context, l *redlock.Locker, fn work) error { return l.DoShared(ctx, "k", fn) },
+		"DoSlot":   func(ctx context.Context, l *redlock.Locker, fn work) error { return l.DoSlot(ctx, "k", 2, fn) },
+		"DoAll": func(ctx context.Context, l *redlock.Locker, fn work) error {
+			return l.DoAll(ctx, []string{"a", "k"}, func(ctx context.Context, leases redlock.Leases) error { return fn(ctx, leases["k"]) })
+		},
+		"Once": func(ctx context.Context, l *redlock.Locker, fn work) error {
+			return jobs.Once(ctx, l, "k", time.Hour, fn)
+		},
+		"Ensure": func(ctx context.Context, l *redlock.Locker, fn work) error {
+			return jobs.Ensure(ctx, l, "k", time.Hour, fn)
+		},
+	}
+	for name, do := range forms {
+		for _, order := range []string{"lose, release", "lose, release in background", "release, lose"} {
+			bubble.Test(t, func(t *testing.T) {
+				nodes := redlocktest.NewNodes(3)
+				for _, n := range nodes {
+					n.Slow(10 * time.Millisecond)
+				}
+				err := do(t.Context(), nodes.Locker(t, redlock.Config{Fair: true}), func(ctx context.Context, lease *redlock.Lease) error {
+					time.Sleep(time.Second)
+					for step := range strings.SplitSeq(order, ", ") {
+						switch step {
+						case "lose":
+							nodes.Lose(lease.Key())
+						case "release":
+							lease.Release(ctx)
+						default:
+							go lease.Release(ctx)
+							<-ctx.Done()
+						}
+					}
+					return nil
+				})
+				lost := strings.HasPrefix(order, "lose")
+				if lost != errors.Is(err, redlock.ErrLost) || lost == (err == nil) || errors.Is(err, redlock.ErrReleased) || !redlock.Ran(err) {
+					t.Errorf("%s, %s: got %v", name, order, err)
+				}
+			})
+		}
+	}
 }

@@ -125,3 +125,27 @@ func TestNoticeDoesNotMoveRenewals(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewalsAfterLongExtendAllowForDrift(t *testing.T) {
+	for _, rate := range []float64{0.2, 0.3, 0.4, 0.6, 0.92} {
+		renewals := make(chan time.Time, 1e5)
+		bubble.Test(t, func(t *testing.T) {
+			trace := &redlock.Trace{Extended: func(e redlock.ExtendEvent) {
+				if e.Renewal {
+					renewals <- time.Now()
+				}
+			}}
+			lease := mustAcquire(t, connect(t, redlock.Config{Drift: clock.Drift{Rate: rate}, Trace: trace}, nearbyNodes(3)...), "k")
+			lease.KeepAlive()
+			err := lease.Extend(t.Context(), 20*time.Second)
+			expiry := lease.Until()
+			time.Sleep(30 * time.Second)
+			if most := int(9 / (1 - rate)); err != nil || lease.Remaining() == 0 || len(renewals) > most {
+				t.Fatalf("drift %v: got %v, %v left and %d renewals, want at most %d", rate, err, lease.Remaining(), len(renewals), most)
+			}
+			if lead := expiry.Sub(<-renewals).Round(10 * time.Millisecond); rate < 0.25 && lead != 6670*time.Millisecond {
+				t.Errorf("drift %v: the first renewal came %v before the expiry, want two thirds of a TTL", rate, lead)
+			}
+		})
+	}
+}

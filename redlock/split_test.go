@@ -1,0 +1,130 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// zonedHosts returns Lockers that are each closest to another node.
+func zonedHosts(t *testing.T, hosts int, mem []*nodetest.Node) (lockers []*redlock.Locker) {
+	for host := range hosts {
+		var ways []*nodetest.Way
+		for i, n := range mem {
+			ways = append(ways, n.Way())
+			if i != host%len(mem) {
+				ways[i].Set(nearby, false)
+			}
+		}
+		lockers = append(lockers, connect(t, redlock.Config{DurableNodes: true, AllowUnidentified: true}, ways...))
+	}
+	return lockers
+}
+
+// burstsWithoutWinner lets all lockers try a new key at once, n times, and counts the bursts
+// that none of them wins.
+func burstsWithoutWinner(t *testing.T, lockers []*redlock.Locker, n int, pause time.Duration) (count int) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for burst := range n {
+		time.Sleep(time.Duration(random.Int64N(int64(pause))))
+		var won atomic.Bool
+		var calls sync.WaitGroup
+		for _, l := range lockers {
+			calls.Go(func() {
+				if _, err := l.TryAcquire(t.Context(), fmt.Sprint(burst)); err == nil {
+					won.Store(true)
+				}
+			})
+		}
+		calls.Wait()
+		if !won.Load() {
+			count++
+		}
+	}
+	return count
+}
+
+// wantWinnersDuringStalls runs n bursts while stop stalls a node again and again, for most of
+// NodeTimeout.
+func wantWinnersDuringStalls(t *testing.T, lockers []*redlock.Locker, n int, stop func() (resume func())) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var stalls sync.WaitGroup
+	stalls.Go(func() {
+		for ctx.Err() == nil {
+			resume := stop()
+			time.Sleep(450 * time.Millisecond)
+			resume()
+			time.Sleep(1100 * time.Microsecond)
+		}
+	})
+	if got := burstsWithoutWinner(t, lockers, n, 100*time.Millisecond); got > 1 {
+		t.Errorf("%d of %d bursts had no winner", got, n)
+	}
+	cancel()
+	stalls.Wait()
+}
+
+func TestFreeKeyHasWinnerWhileNodeKeepsStalling(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		wantWinnersDuringStalls(t, zonedHosts(t, 6, mem), 200, mem[2].Stop)
+	})
+}
+
+func TestFreeKeyHasWinnerWhileServerKeepsStalling(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
+	var server *redisproc.TestServer
+	var local, remote []redlock.Node
+	for range 3 {
+		server = redisproc.StartForTest(t, redisproc.Options{})
+		proxy, err := redisproc.NewProxy(server.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(proxy.Close)
+		proxy.Away(2 * time.Millisecond)
+		local = append(local, redlock.Redis(&redis.Options{Addr: server.Addr()}))
+		remote = append(remote, redlock.Redis(&redis.Options{Addr: proxy.Addr()}))
+	}
+	var lockers []*redlock.Locker
+	for host := range 6 {
+		nodes := slices.Clone(remote)
+		nodes[host%3] = local[host%3]
+		lockers = append(lockers, connect(t, redlock.Config{DurableNodes: true}, nodes...))
+	}
+	wantWinnersDuringStalls(t, lockers, 60, func() func() {
+		server.Stop()
+		return func() { server.Cont() }
+	})
+}
+
+// Two of five nodes are down, so every quorum needs the slow one.
+func TestFreeKeyHasWinnerIfNeededNodeHasSlowed(t *testing.T) {
+	for _, reportsRoundTrip := range []bool{true, false} {
+		bubble.Test(t, func(t *testing.T) {
+			mem := nearbyNodes(5)
+			mem[2].Set(func(b *nodetest.Behaviour) { b.Shy = !reportsRoundTrip })
+			lockers := zonedHosts(t, 2, mem)
+			kill(mem[3])
+			kill(mem[4])
+			slowDown(mem[2], 100*time.Millisecond)
+			if n := burstsWithoutWinner(t, lockers, 200, time.Second); n > 1 {
+				t.Errorf("reports its round trip: %t: %d of 200 bursts had no winner", reportsRoundTrip, n)
+			}
+		})
+	}
+}

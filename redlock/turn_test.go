@@ -1,0 +1,96 @@
+package redlock_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A preemptingClock delays the first goroutine that reads it after a lease has ended. That is
+// the goroutine in Release, before it has sent anything.
+type preemptingClock struct {
+	clock.Clock
+	ended atomic.Pointer[<-chan struct{}]
+}
+
+func (c *preemptingClock) Now() clock.Instant {
+	if ended := c.ended.Load(); ended != nil {
+		select {
+		case <-*ended:
+			c.ended.Store(nil)
+			time.Sleep(10 * nearby)
+		default:
+		}
+	}
+	return c.Clock.Now()
+}
+
+func TestAttemptDoesNotOvertakeReleaseOfItsProcess(t *testing.T) {
+	const key = "k:slot:0"
+	for name, call := range map[string]func(context.Context, *redlock.Locker) error{
+		"Do":    func(ctx context.Context, l *redlock.Locker) error { return l.Do(ctx, key, succeed) },
+		"TryDo": func(ctx context.Context, l *redlock.Locker) error { return l.TryDo(ctx, key, succeed) },
+		"DoAll": func(ctx context.Context, l *redlock.Locker) error {
+			return l.DoAll(ctx, []string{key}, func(context.Context, redlock.Leases) error { return nil })
+		},
+		"DoShared": func(ctx context.Context, l *redlock.Locker) error { return l.DoShared(ctx, key, succeed) },
+		"DoSlot":   func(ctx context.Context, l *redlock.Locker) error { return l.DoSlot(ctx, "k", 1, succeed) },
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			c := &preemptingClock{Clock: clock.NewSkewed(1)}
+			mem := nearbyNodes(1)
+			l := connect(t, redlock.Config{Clock: c, Fair: name == "DoShared"}, mem...)
+			lease := mustAcquire(t, l, key)
+			c.ended.Store(new(lease.Context().Done()))
+			time.Sleep(nearby)
+			go lease.Release(t.Context())
+			time.Sleep(nearby)
+			if err := call(t.Context(), l); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			acquires := 0
+			for _, op := range mem[0].Log() {
+				if op.Kind == redlock.OpAcquire && op.Key == key {
+					acquires++
+				}
+			}
+			if acquires != 2 {
+				t.Errorf("%s: the node got %d acquires, want one for each lease", name, acquires)
+			}
+		})
+	}
+}
+
+func TestGoroutinesOnSameKeysDoNotPauseForEachOther(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		var alone int64
+		for goroutines := 1; goroutines <= 8; goroutines++ {
+			var cycles atomic.Int64
+			bubble.Test(t, func(t *testing.T) {
+				l := connect(t, redlock.Config{}, nearbyNodes(nodes)...)
+				ctx := timeoutContext(t, 500*nearby)
+				var loops sync.WaitGroup
+				for range goroutines {
+					loops.Go(func() {
+						for l.DoAll(ctx, []string{"a", "b"}, func(context.Context, redlock.Leases) error { return nil }) == nil {
+							cycles.Add(1)
+						}
+					})
+				}
+				loops.Wait()
+			})
+			if goroutines == 1 {
+				alone = cycles.Load()
+			}
+			if got := cycles.Load(); got <= alone/2 {
+				t.Errorf("%d nodes: %d goroutines got the keys %d times, and one %d times", nodes, goroutines, got, alone)
+			}
+		}
+	}
+}
