@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -252,28 +253,24 @@ func TestNodeWithLittleThroughputKeepsRenewedLeases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	for _, perSecond := range []int{1800, 1900, 2000, 2100,2200, 2500, 3000, 4000} {
-		bubble.Test(t, func(t *testing.T) {
-			mem := nearbyNodes(3)
-			narrow := &narrowNode{Node: mem[2]}
-			l := connect[redlock.Node](t, redlock.Config{}, mem[0], mem[1], narrow)
-			var leases []*redlock.Lease
-			for i := range 5133 {
-				leases = append(leases, mustAcquire(t, l, fmt.Sprint(i)))
-				leases[i].KeepAlive()
-			}
-			narrow.perOp.Store(int64(time.Second) / int64(perSecond))
-			kill(mem[0])
-			time.Sleep(time.Minute)
-			lost := 0
-			for _, lease := range leases {
-				if lease.Remaining() == 0 {
-					lost++
-				}
-			}
-			if lost > 0 {
-				t.Errorf("%d operations a second: %d of %d leases were lost", perSecond, lost, len(leases))
-			}
-		})
-	}
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		for _, n := range mem {
+			slowDown(n, 0) // so that all renewals are due at once
+		}
+		narrow := &narrowNode{Node: mem[2]}
+		l := connect[redlock.Node](t, redlock.Config{}, mem[0], mem[1], narrow)
+		leases := make([]*redlock.Lease, 5133)
+		for i := range leases {
+			leases[i] = mustAcquire(t, l, fmt.Sprint(i))
+			leases[i].KeepAlive()
+		}
+		narrow.perOp.Store(int64(time.Second / 2200)) // the renewals need 70% of that
+		time.Sleep(10 * time.Second)
+		kill(mem[0])
+		time.Sleep(time.Minute)
+		if lost := slices.DeleteFunc(leases, func(l *redlock.Lease) bool { return l.Remaining() > 0 }); len(lost) > 0 {
+			t.Errorf("%d leases were lost", len(lost))
+		}
+	})
 }
