@@ -265,7 +265,7 @@ func TestNodeWithLittleThroughputKeepsRenewedLeases(t *testing.T) {
 			leases[i] = mustAcquire(t, l, fmt.Sprint(i))
 			leases[i].KeepAlive()
 		}
-		narrow.perOp.Store(int64(time.Second / 2200)) // the renewals need 70% of that
+		narrow.perOp.Store(int64(time.Second / 2260)) // the renewals need 70% of that
 		time.Sleep(10 * time.Second)
 		kill(mem[0])
 		time.Sleep(time.Minute)
