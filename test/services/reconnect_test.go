@@ -85,6 +85,23 @@ func TestBusyLockerReplacesDeadLogin(t *testing.T) {
 	}
 }
 
+// Without INFO, the health check is a PING, whose denial alone does not end the connection.
+func TestIdleLockerReplacesDeadLogin(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	var p provider
+	s := startService(t, plainRedis)
+	nodes := p.nodes(s, false)
+	s.shard(0).Do("acl", "setuser", "old", "-info")
+	l := newLocker(t, nodes, config("BestEffort"))
+	check(t, l.Ready(t.Context()))
+	p.rotated.Store(true)
+	s.shard(0).Do("acl", "setuser", "old", "reset")
+	poll.Until(t, "a new login", func() bool { return p.calls.Load() > 1 })
+}
+
 func TestReleaseReportsLossAfterNewLogin(t *testing.T) {
 	t.Parallel()
 	var p provider
