@@ -155,7 +155,7 @@ func (j *judge) observeReply(r *request) {
 		o.pending = *read
 		return
 	}
-	probed := len(r.ops) == 0
+	probed := len(r.ops) == 0 && !r.nudge
 	for i := range r.ops {
 		probed = probed || givesLease(&r.ops[i])
 	}
