@@ -7,10 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
@@ -48,14 +45,18 @@ func TestAttemptAfterInterruptedOneGetsLockOnFreshServer(t *testing.T) {
 }
 
 func TestCachedScriptsNeedNoEval(t *testing.T) {
-	s := redisproc.StartForTest(t, redisproc.Options{})
-	for _, rule := range []string{"+eval", "-eval"} {
-		s.Do("acl", "setuser", "default", rule)
-		cfg := redlock.Config{DurableNodes: true, TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}
-		lease := mustAcquire(t, connect(t, cfg, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute})), "k")
-		if err := errors.Join(lease.Extend(t.Context(), cfg.TTL), lease.Release(t.Context())); err != nil {
-			t.Errorf("%s: %v", rule, err)
-		}
+	for _, rejection := range []string{"NOPERM this user has no permissions to run the 'eval' command", "ERR unknown command `eval`"} {
+		bubble.Test(t, func(t *testing.T) {
+			s, l := onFreshServer(t, redlock.Config{})
+			lease := mustAcquire(t, l, "k")
+			loaded := lease.Extend(t.Context(), time.Second)
+			s.Reply("eval", rejection)
+			s.Cut()
+			time.Sleep(time.Second)
+			if err := errors.Join(loaded, lease.Extend(t.Context(), time.Second)); err != nil || len(s.Log("eval")) != 2 {
+				t.Errorf("%s: got %v after %v", rejection, err, s.Log("eval"))
+			}
+		})
 	}
 }
 

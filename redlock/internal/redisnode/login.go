@@ -38,11 +38,6 @@ func rejectsLogin(err error) bool {
 	return rediserr.Is(err) && deniedLockCommand.MatchString(err.Error())
 }
 
-// deniesEval reports whether err is an ACL's denial of EVAL.
-func deniesEval(err error) bool {
-	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "the 'eval' command")
-}
-
 // defaultLoginWait is too short for a lane to take a reply as overdue.
 const defaultLoginWait = 20 * time.Millisecond
 
