@@ -112,6 +112,26 @@ func TestFreeKeyHasWinnerWhileServerKeepsStalling(t *testing.T) {
 	})
 }
 
+// A client has died with its key on one node, so a retry would need the slow node too.
+func TestStaleKeyDoesNotOutvoteNodeThatHasSlowed(t *testing.T) {
+	for _, lag := range []time.Duration{40 * time.Millisecond, 200 * time.Millisecond, 450 * time.Millisecond} {
+		for _, wait := range []time.Duration{0, 5 * time.Second} {
+			bubble.Test(t, func(t *testing.T) {
+				mem := nearbyNodes(3)
+				l := connect(t, redlock.Config{}, mem...)
+				mem[0].Put("k", "stale", 10*time.Second)
+				slowDown(mem[2], lag)
+				mustAcquire(t, l, "shows the latency")
+				time.Sleep(time.Second)
+				begun := time.Now()
+				if _, err := l.WithMaxWait(wait).Acquire(t.Context(), "k"); err != nil || time.Since(begun) > lag {
+					t.Errorf("lag %v, wait %v: got %v after %v, want the lock in one round trip", lag, wait, err, time.Since(begun))
+				}
+			})
+		}
+	}
+}
+
 // Two of five nodes are down, so every quorum needs the slow one.
 func TestFreeKeyHasWinnerIfNeededNodeHasSlowed(t *testing.T) {
 	for _, reportsRoundTrip := range []bool{true, false} {

@@ -77,6 +77,12 @@ func (votes Votes) names(holder string) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder == holder })
 }
 
+// IsRecent reports whether a key that has remaining left looks as if an acquire with the given
+// TTL had set it within maxAge.
+func IsRecent(remaining, ttl, maxAge time.Duration) bool {
+	return ttl-maxAge <= remaining && remaining <= ttl+time.Millisecond // nodes round TTLs up
+}
+
 // A Wait describes an attempt whose votes are split so far.
 type Wait struct {
 	Votes, Previous Votes           // of this attempt, and of the call's previous one
