@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -93,4 +94,18 @@ func TestGoroutinesOnSameKeysDoNotPauseForEachOther(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWaitBehindAcquireAllReportsItsOutage(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		l := connect(t, redlock.Config{}, mem...)
+		defer mem[1].Stop()()
+		defer mem[2].Stop()()
+		go l.AcquireAll(t.Context(), []string{"k"})
+		time.Sleep(time.Millisecond)
+		if _, err := l.Acquire(timeoutContext(t, 700*time.Millisecond), "k"); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("got %v, want ErrNoQuorum", err)
+		}
+	})
 }

@@ -55,6 +55,16 @@ func TestStreakIsBounded(t *testing.T) {
 	})
 }
 
+// If such a streak were forgotten whenever nobody is queued, no release would leave a gap.
+func TestShortStreakIsSavedOnlyIfGoroutinesTakeTurns(t *testing.T) {
+	now := clock.NewSkewed(1).Now()
+	for waiting, want := range []bool{false, true} {
+		if got := (streak{}).next(now, 1, waiting).next(now, 1, 0).worthSaving(); got != want {
+			t.Errorf("%d waiters: worthSaving() = %t, want %t", waiting, got, want)
+		}
+	}
+}
+
 // ended is a Holder that has expired but is not yet marked as ended.
 type ended struct{}
 

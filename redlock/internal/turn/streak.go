@@ -34,13 +34,14 @@ type streak struct {
 	leases      int           // number of leases
 	limit       int           // maximum leases; 0 if no other process is known to want the key
 	uncontended int           // number of preceding streaks that saw no competitor
+	takesTurns  bool          // a goroutine has waited for one of the leases
 }
 
 // next returns the streak after one more lease. waiting is the length of the
 // local queue. A lease that took several attempts indicates contention, and
 // starts a new streak sized for the current waiters.
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
-	fresh := streak{began: won, last: won, leases: 1}
+	fresh := streak{began: won, last: won, leases: 1, takesTurns: waiting > 0}
 	if attempts > 1 {
 		fresh.limit = min(1+waiting, maxStreakLeases)
 		return fresh
@@ -109,9 +110,10 @@ func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.gap
 // worthSaving reports whether to remember the streak, so that it continues if
 // the key is acquired again, for example by one goroutine in a loop. A loop of
 // very short leases need not pause for other processes, because its key is free
-// much of the time.
+// much of the time. That is not so if goroutines take turns: each acquire can
+// share a round trip with the previous release, although nobody is queued.
 func (s streak) worthSaving() bool {
-	if s.limit > 0 {
+	if s.limit > 0 || s.takesTurns {
 		return true
 	}
 	return s.leases > 0 && s.last.Lower(s.began) >= time.Millisecond

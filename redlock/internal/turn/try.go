@@ -26,7 +26,7 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	switch {
 	case e.isHeld(now):
 		return false, nil
-	case !e.outOfTurn && e.isAboutToRelease():
+	case !e.outOfTurn && !e.releasing && e.awaitsFree():
 		if e.release == nil {
 			e.release = &Try{Done: make(chan struct{}), Resumes: true}
 		}
