@@ -63,8 +63,7 @@ type attemptPlan struct {
 	first      int           // the node to query before the others, or turn.AllNodes
 	needsFirst bool          // query the others only if that node grants, even if it is slow
 	waiter     *fair.Waiter  // the caller's entry in the nodes' queues, or nil
-	isTry      bool          // the call does not wait for a held key
-	previous   *AttemptError // the previous failure of such a call, or nil
+	previous   *AttemptError // the previous failure of a call that does not wait for a held key, or nil
 }
 
 // attempt runs Redlock once. start is the current time. Validity counts from
@@ -83,7 +82,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 		Op: l.acquireOp(key, token, start), Waiters: entries,
 		Start: start, Timeout: plan.timeout, Goal: round.HeldOrSplit,
 		Staged: plan.first != turn.AllNodes, First: plan.first, NeedsFirst: plan.needsFirst,
-		NodeTimeout: l.nodeTimeout, Previous: splitVotes(plan.previous), IsTry: plan.isTry,
+		NodeTimeout: l.nodeTimeout, Previous: splitVotes(plan.previous),
 	})
 
 	// Majority. A majority of nodes must grant the key and, with Config.Fenced,

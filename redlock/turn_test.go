@@ -109,3 +109,19 @@ func TestWaitBehindAcquireAllReportsItsOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestAcquireDoesNotWaitForReleaseOnHungNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		l := connect(t, redlock.Config{Fair: true}, mem...)
+		mem[0].Put("k", "stale", nearby) // so that the release needs the last node
+		lease := mustAcquire(t, l, "k")
+		time.Sleep(10 * time.Millisecond)
+		defer mem[2].Stop()()
+		go lease.Release(t.Context())
+		time.Sleep(time.Millisecond)
+		if _, err := l.WithMaxWait(10*time.Millisecond).Acquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -61,6 +61,9 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	var wasted bool
 	defer func() { l.passTurn(key, won, pacer, wasted) }() // also if Backoff panics
 
+	if t.Released != nil {
+		l.leaveGap(ctx, t.Released)
+	}
 	if t.Queued || t.Yield > 0 { // yield if this process has kept the key for long
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return interruptedResult(err, r.previous)
@@ -323,6 +326,21 @@ func (l *Locker) yield(ctx context.Context, d time.Duration) error {
 		d = min(d, time.Until(deadline)/2)
 	}
 	return l.sleep(ctx, d)
+}
+
+// maxGap limits leaveGap, because the release may be waiting for a hung node. By then it has been
+// sent, so the next acquire takes a round trip of its own.
+const maxGap = time.Millisecond
+
+// leaveGap waits until released is closed, maxGap has passed or ctx is done.
+func (l *Locker) leaveGap(ctx context.Context, released <-chan struct{}) {
+	timer := l.clock.NewTimer(maxGap)
+	defer timer.Stop()
+	select {
+	case <-released:
+	case <-timer.C():
+	case <-ctx.Done():
+	}
 }
 
 // awaitSignal waits for c to be closed. It returns an error if ctx is done or

@@ -21,12 +21,11 @@ type Claim struct {
 	// These fields of the Spec apply only to an acquire.
 	nodeTimeout time.Duration
 	previous    split.Votes
-	isTry       bool
 }
 
 // newClaim returns the claim of s.Op. The caller must initialize its round.
 func (n *Nodes) newClaim(s *Spec) *Claim {
-	c := &Claim{nodeTimeout: s.NodeTimeout, previous: s.Previous, isTry: s.IsTry}
+	c := &Claim{nodeTimeout: s.NodeTimeout, previous: s.Previous}
 	c.grants = perNode(n, &c.inline)
 	if s.Op.Kind == node.OpSwap {
 		for i := range c.grants {

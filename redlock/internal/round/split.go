@@ -14,17 +14,16 @@ import (
 // awaitSplit waits for more votes on an acquire that is split so far, for as long as
 // [split.Wait] allows. It leaves the goal at Decided.
 //
-// A silent node whose latest reply was slow may have become slower, or may keep stalling. A try
-// cannot afford to wait for stalls, so it allows only for the node's shortest round trip if a
-// retry can win without that node.
+// A silent node whose latest reply was slow may have become slower, or may keep stalling. If a
+// retry can win without that node, the wait allows only for its shortest round trip.
 func (r *Round) awaitSplit(ctx context.Context) {
 	r.setGoal(splitResolved)
 	defer r.setGoal(Decided)
 	votes := r.Votes()
 	usual := r.splitLimit(votes, (*lane.Lane).Latency)
-	if r.claim.isTry && hasMajorityVoted(r.Tally()) {
+	if hasMajorityVoted(r.Tally()) {
 		brief := r.splitLimit(votes, (*lane.Lane).RoundTrip)
-		if brief < usual && r.awaitCompetitors(ctx, votes, brief) {
+		if brief < usual && r.awaitCompetitors(ctx, votes, brief, usual) {
 			return
 		}
 	}
@@ -47,27 +46,28 @@ func (r *Round) splitLimit(votes []Vote, latency func(*lane.Lane) time.Duration)
 }
 
 // awaitCompetitors waits like await, and meanwhile inspects the key on the nodes that have
-// denied. It reports whether a majority is left without the silent nodes and those that have an
-// old key. Unlike a competitor's key, that will still be there for a retry.
-func (r *Round) awaitCompetitors(ctx context.Context, votes []Vote, limit time.Duration) bool {
+// denied. It reports whether a retry can win without the silent nodes: a majority has granted,
+// or has at most the recent key of a competitor, which gives up too. An older key will stay.
+func (r *Round) awaitCompetitors(ctx context.Context, votes []Vote, brief, usual time.Duration) bool {
 	now := r.nodes.clock.Now()
 	inspected := make(inspections, len(votes))
 	usable := 0
 	for i, v := range votes {
-		if v.Vote == quorum.Granted || v.Vote == quorum.Denied {
+		switch v.Vote {
+		case quorum.Granted:
 			usable++
-		}
-		if v.Vote == quorum.Denied {
-			op := &node.Op{Kind: node.OpInspect, Key: r.op.Key}
-			r.nodes.lanes[i].Submit(&lane.Call{Op: op, Receiver: inspected}, now)
+		case quorum.Denied:
+			call := &lane.Call{Op: &node.Op{Kind: node.OpInspect, Key: r.op.Key}, Receiver: inspected}
+			r.nodes.lanes[i].Submit(call, now)
+			defer r.nodes.lanes[i].Withdraw(call)
 		}
 	}
-	limit = max(limit, 3*now.Lower(r.start)) // time for the inspections' round trip
-	r.await(ctx, min(limit, r.timeout))
+	limit := min(max(brief, 3*now.Lower(r.start)), usual) // time for the inspections' round trip
+	r.await(ctx, limit)
 	for range len(inspected) {
 		found := <-inspected
-		if found.Vote == quorum.Granted && !split.IsRecent(found.Remaining, r.op.TTL, 2*limit) {
-			usable--
+		if found.Vote == quorum.Denied || split.IsRecent(found.Remaining, r.op.TTL, 2*limit) {
+			usable++
 		}
 	}
 	return usable >= quorum.Majority(len(votes))

@@ -80,7 +80,7 @@ func (votes Votes) names(holder string) bool {
 // IsRecent reports whether a key that has remaining left looks as if an acquire with the given
 // TTL had set it within maxAge.
 func IsRecent(remaining, ttl, maxAge time.Duration) bool {
-	return ttl-maxAge <= remaining && remaining <= ttl+time.Millisecond // nodes round TTLs up
+	return max(1, ttl-maxAge) <= remaining && remaining <= ttl+time.Millisecond // nodes round TTLs up
 }
 
 // A Wait describes an attempt whose votes are split so far.

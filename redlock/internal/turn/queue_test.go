@@ -55,14 +55,30 @@ func TestStreakIsBounded(t *testing.T) {
 	})
 }
 
-// If such a streak were forgotten whenever nobody is queued, no release would leave a gap.
-func TestShortStreakIsSavedOnlyIfGoroutinesTakeTurns(t *testing.T) {
-	now := clock.NewSkewed(1).Now()
-	for waiting, want := range []bool{false, true} {
-		if got := (streak{}).next(now, 1, waiting).next(now, 1, 0).worthSaving(); got != want {
-			t.Errorf("%d waiters: worthSaving() = %t, want %t", waiting, got, want)
+// Only the first lease has a waiter. If the streak were then forgotten, no release would leave a
+// gap. But a key that is mostly free needs no pause.
+func TestGoroutinesThatTakeTurnsLeaveGapsButDoNotYield(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const leases = 100 * freeEvery
+		q, clk, gaps := NewQueue(), clock.NewSkewed(1), 0
+		for i := range leases {
+			if turn := q.Enter(t.Context(), Call{Key: "k", Clock: clk}, clk.Now()); turn.Yield > 0 {
+				t.Fatalf("lease %d must yield", i)
+			}
+			q.Hold("k", ended{}, clk.Now(), 1)
+			if i == 0 {
+				q.entries["k"].streak.takesTurns = true
+			}
+			if !q.Free("k", ended{}, clk.Now(), false, false) {
+				gaps++
+				q.Free("k", ended{}, clk.Now(), false, true)
+			}
+			time.Sleep(Yield / 2)
 		}
-	}
+		if gaps != leases/freeEvery {
+			t.Errorf("got %d gaps, want %d", gaps, leases/freeEvery)
+		}
+	})
 }
 
 // ended is a Holder that has expired but is not yet marked as ended.

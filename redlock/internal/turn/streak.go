@@ -35,6 +35,7 @@ type streak struct {
 	limit       int           // maximum leases; 0 if no other process is known to want the key
 	uncontended int           // number of preceding streaks that saw no competitor
 	takesTurns  bool          // a goroutine has waited for one of the leases
+	restarts    bool          // the duration counts from the next lease
 }
 
 // next returns the streak after one more lease. waiting is the length of the
@@ -50,6 +51,9 @@ func (s streak) next(won clock.Instant, attempts, waiting int) streak {
 		return fresh
 	}
 	if !s.shouldYield(won) {
+		if s.restarts {
+			s.began, s.restarts = won, false
+		}
 		s.last = won
 		s.leases++
 		return s
@@ -110,10 +114,9 @@ func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.gap
 // worthSaving reports whether to remember the streak, so that it continues if
 // the key is acquired again, for example by one goroutine in a loop. A loop of
 // very short leases need not pause for other processes, because its key is free
-// much of the time. That is not so if goroutines take turns: each acquire can
-// share a round trip with the previous release, although nobody is queued.
+// much of the time.
 func (s streak) worthSaving() bool {
-	if s.limit > 0 || s.takesTurns {
+	if s.limit > 0 {
 		return true
 	}
 	return s.leases > 0 && s.last.Lower(s.began) >= time.Millisecond

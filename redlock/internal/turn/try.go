@@ -26,11 +26,8 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	switch {
 	case e.isHeld(now):
 		return false, nil
-	case !e.outOfTurn && !e.releasing && e.awaitsFree():
-		if e.release == nil {
-			e.release = &Try{Done: make(chan struct{}), Resumes: true}
-		}
-		return false, e.release
+	case !e.outOfTurn && e.isAboutToRelease():
+		return false, e.awaitRelease()
 	case !e.outOfTurn:
 		e.outOfTurn, e.resumes = true, resumes
 		return true, nil
@@ -55,12 +52,4 @@ func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) 
 	}
 	e.outOfTurn, e.try = false, nil
 	q.advance(key, e)
-}
-
-// wakeTries lets the callers proceed that Begin has told to wait for a release.
-func (e *entry) wakeTries() {
-	if e.release != nil {
-		close(e.release.Done)
-		e.release = nil
-	}
 }
