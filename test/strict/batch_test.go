@@ -256,6 +256,8 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	var gate sync.RWMutex
 	c := newClient(t, []redlock.Node{gatedNode{Node: nodeAt(toVictim.Addr()), gate: &gate}, nodeAt(toWitness.Addr())}, long)
 	held := c.acquire("extended")
+	check(t, held.Extend(t.Context(), time.Hour)) // only the next extension uses EVALSHA
+	servers[0].Do("script", "flush")
 	closeGate(c, toVictim, &gate)
 	toWitness.Record()
 	var out, back sync.Once

@@ -88,8 +88,6 @@ set a _ nx px 3600000 get
 eval _ 2 b b:fence:{b} _ 3600000 _ 86400000
 +pttl quorumlock:marker
 # extend, script not cached
-evalsha _ 1 a _ 3600000
-+pttl quorumlock:marker
 eval _ 1 a _ 3600000
 +pttl quorumlock:marker
 # fenced extend
