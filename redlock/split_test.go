@@ -112,23 +112,79 @@ func TestFreeKeyHasWinnerWhileServerKeepsStalling(t *testing.T) {
 	})
 }
 
+// showLatency lets l see how slow its nodes are.
+func showLatency(t *testing.T, l *redlock.Locker) {
+	mustAcquire(t, l, "shows the latency")
+	time.Sleep(time.Second)
+}
+
+// loseSplit makes a try whose vote stays split after the last node has replied.
+func loseSplit(t *testing.T, l *redlock.Locker, mem []*nodetest.Node) {
+	showLatency(t, l)
+	mem[0].Put("split", "one", time.Minute)
+	mem[2].Put("split", "another", time.Minute)
+	if _, err := l.TryAcquire(t.Context(), "split"); err == nil {
+		t.Fatal("got the lock with one vote")
+	}
+	time.Sleep(time.Second)
+}
+
 // A client has died with its key on one node, so a retry would need the slow node too.
 func TestStaleKeyDoesNotOutvoteNodeThatHasSlowed(t *testing.T) {
-	for _, lag := range []time.Duration{40 * time.Millisecond, 200 * time.Millisecond, 450 * time.Millisecond} {
-		for _, wait := range []time.Duration{0, 5 * time.Second} {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		sinceSplit time.Duration // zero if there was none
+		keyAge     time.Duration
+	}{{0, 0}, {0, time.Second}, {time.Second, time.Second}, {time.Minute, 0}} {
+		for _, lag := range []time.Duration{40 * ms, 200 * ms, 450 * ms} {
+			for _, wait := range []time.Duration{0, 5 * time.Second} {
+				bubble.Test(t, func(t *testing.T) {
+					mem := nearbyNodes(3)
+					l := connect(t, redlock.Config{}, mem...)
+					slowDown(mem[2], lag)
+					if c.sinceSplit > 0 {
+						loseSplit(t, l, mem)
+						time.Sleep(c.sinceSplit)
+					} else {
+						showLatency(t, l)
+					}
+					mem[0].Put("k", "stale", 10*time.Second)
+					time.Sleep(c.keyAge)
+					begun := time.Now()
+					_, err := l.WithMaxWait(wait).Acquire(t.Context(), "k")
+					if took := time.Since(begun); err != nil || took > lag {
+						t.Errorf("%v, lag %v, wait %v: got %v after %v, want the lock in one round trip", c, lag, wait, err, took)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestTryDoesNotAwaitSlowNodeAfterUnresolvedSplit(t *testing.T) {
+	const lag = 400 * time.Millisecond
+	// compete tries a key that a competitor has on one node, and soon gives up.
+	compete := func(t *testing.T, l *redlock.Locker, mem []*nodetest.Node) {
+		key := time.Now().String()
+		mem[0].Put(key, "competitor", 10*time.Second)
+		time.AfterFunc(10*time.Millisecond, func() { mem[0].Put(key, "competitor", time.Millisecond) })
+		begun := time.Now()
+		mustAcquire(t, l, key)
+		if took := time.Since(begun); took >= lag {
+			t.Errorf("the try took %v, so it waited for the slow node", took)
+		}
+		time.Sleep(2 * time.Second)
+	}
+	for name, earlier := range map[string]func(*testing.T, *redlock.Locker, []*nodetest.Node){"won": compete, "lost": loseSplit} {
+		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem := nearbyNodes(3)
 				l := connect(t, redlock.Config{}, mem...)
-				mem[0].Put("k", "stale", 10*time.Second)
 				slowDown(mem[2], lag)
-				mustAcquire(t, l, "shows the latency")
-				time.Sleep(time.Second)
-				begun := time.Now()
-				if _, err := l.WithMaxWait(wait).Acquire(t.Context(), "k"); err != nil || time.Since(begun) > lag {
-					t.Errorf("lag %v, wait %v: got %v after %v, want the lock in one round trip", lag, wait, err, time.Since(begun))
-				}
+				earlier(t, l, mem)
+				compete(t, l, mem)
 			})
-		}
+		})
 	}
 }
 

@@ -14,35 +14,73 @@ import (
 // awaitSplit waits for more votes on an acquire that is split so far, for as long as
 // [split.Wait] allows. It leaves the goal at Decided.
 //
-// A silent node whose latest reply was slow may have become slower, or may keep stalling. If a
-// retry can win without that node, the wait allows only for its shortest round trip.
+// A silent node whose latest reply was slow may have become slower, or may keep stalling. Its
+// vote usually resolves the split. If that has recently failed, and a retry can win without
+// the node, the wait allows only for its shortest round trip.
 func (r *Round) awaitSplit(ctx context.Context) {
 	r.setGoal(splitResolved)
 	defer r.setGoal(Decided)
 	votes := r.Votes()
 	usual := r.splitLimit(votes, (*lane.Lane).Latency)
-	if hasMajorityVoted(r.Tally()) {
-		brief := r.splitLimit(votes, (*lane.Lane).RoundTrip)
-		if brief < usual && r.awaitCompetitors(ctx, votes, brief, usual) {
-			return
-		}
+	brief := r.splitLimit(votes, (*lane.Lane).RoundTrip)
+	if brief >= usual || !hasMajorityVoted(r.Tally()) {
+		r.await(ctx, usual)
+		return
 	}
-	r.await(ctx, usual)
+	givesUp := r.nodes.hasRecentSplit() && r.awaitCompetitors(ctx, votes, brief, usual)
+	if !givesUp {
+		r.await(ctx, usual)
+	}
+	if r.IsSplit() {
+		r.nodes.recordSplit()
+	}
+}
+
+// recordRetry calls recordSplit if r is a retry that shows that the previous attempt was split
+// among competitors.
+func (r *Round) recordRetry() {
+	if r.op.Kind != node.OpAcquire || r.claim.previous == nil {
+		return
+	}
+	if splitVotes(r.Votes()).ShowsCompetitor(r.claim.previous) {
+		r.nodes.recordSplit()
+	}
+}
+
+// splitMemory is how long an unresolved split shortens the waits of later rounds.
+const splitMemory = time.Minute
+
+// recordSplit notes that a slow node has left a split unresolved.
+func (n *Nodes) recordSplit() {
+	now := n.clock.Now()
+	n.latestSplit.Store(&now)
+}
+
+func (n *Nodes) hasRecentSplit() bool {
+	latest := n.latestSplit.Load()
+	return latest != nil && n.clock.Now().Lower(*latest) < splitMemory
 }
 
 // splitLimit returns [split.Wait.Limit] for the given measure of a node's latency.
 func (r *Round) splitLimit(votes []Vote, latency func(*lane.Lane) time.Duration) time.Duration {
 	wait := split.Wait{
-		Previous: r.claim.previous, NodeTimeout: r.claim.nodeTimeout,
+		Votes: splitVotes(votes), Previous: r.claim.previous, NodeTimeout: r.claim.nodeTimeout,
 		Elapsed: r.nodes.clock.Now().Lower(r.start), Timeout: r.timeout,
 	}
 	for i, v := range votes {
-		wait.Votes = append(wait.Votes, split.Vote{Vote: v.Vote, Holder: v.Reply.Holder.Digest()})
 		if v.Reply.Err == ErrNotAwaited {
 			wait.Latencies = append(wait.Latencies, latency(r.nodes.lanes[i]))
 		}
 	}
 	return wait.Limit()
+}
+
+// splitVotes returns votes as package split needs them.
+func splitVotes(votes []Vote) (converted split.Votes) {
+	for _, v := range votes {
+		converted = append(converted, split.Vote{Vote: v.Vote, Holder: v.Reply.Holder.Digest()})
+	}
+	return converted
 }
 
 // awaitCompetitors waits like await, and meanwhile inspects the key on the nodes that have
