@@ -114,7 +114,7 @@ func TestFreeKeyHasWinnerWhileServerKeepsStalling(t *testing.T) {
 
 // showLatency lets l see how slow its nodes are.
 func showLatency(t *testing.T, l *redlock.Locker) {
-	mustAcquire(t, l, "shows the latency")
+	mustAcquire(t, l, time.Now().String())
 	time.Sleep(time.Second)
 }
 
@@ -161,31 +161,55 @@ func TestStaleKeyDoesNotOutvoteNodeThatHasSlowed(t *testing.T) {
 	}
 }
 
-func TestTryDoesNotAwaitSlowNodeAfterUnresolvedSplit(t *testing.T) {
-	const lag = 400 * time.Millisecond
-	// compete tries a key that a competitor has on one node, and soon gives up.
-	compete := func(t *testing.T, l *redlock.Locker, mem []*nodetest.Node) {
-		key := time.Now().String()
-		mem[0].Put(key, "competitor", 10*time.Second)
-		time.AfterFunc(10*time.Millisecond, func() { mem[0].Put(key, "competitor", time.Millisecond) })
+// The slow node's vote would resolve each split, so the Lockers must all wait for it, or all
+// retry without it.
+func TestFreeKeyHasWinnerIfOnlyOneLockerHasLostSplit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		lockers := zonedHosts(t, 2, mem)
+		slowDown(mem[2], 450*time.Millisecond)
+		loseSplit(t, lockers[0], mem)
+		showLatency(t, lockers[1])
 		begun := time.Now()
-		mustAcquire(t, l, key)
-		if took := time.Since(begun); took >= lag {
-			t.Errorf("the try took %v, so it waited for the slow node", took)
+		if burstsWithoutWinner(t, lockers, 1, 1) > 0 || time.Since(begun) >= 450*time.Millisecond {
+			t.Errorf("the burst had no winner before the slow node replied")
 		}
+	})
+}
+
+// The first try does not know that the node is slow. Its retry shows that it had a competitor.
+func TestLockerGivesUpFirstAfterRetryHasResolvedSplit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const lag = 450 * time.Millisecond
+		mem := nearbyNodes(3)
+		l := connect(t, redlock.Config{}, mem...)
+		slowDown(mem[2], lag)
+		for _, key := range []string{"first", "second"} {
+			mem[0].Put(key, "competitor", 10*time.Second)
+			time.AfterFunc(50*time.Millisecond, func() { mem[0].Put(key, "competitor", time.Millisecond) })
+			begun := time.Now()
+			mustAcquire(t, l, key)
+			if took := time.Since(begun); took >= lag {
+				t.Errorf("the %s try took %v, so it waited for the slow node", key, took)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
+// The competitor may have died, or may run a release that always waits for the slow node.
+func TestLockerStopsGivingUpFirstIfCompetitorDoesNotFollow(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		l := connect(t, redlock.Config{}, mem...)
+		slowDown(mem[2], 450*time.Millisecond)
+		loseSplit(t, l, mem)
+		mem[0].Put("first", "competitor", 10*time.Second)
+		l.TryAcquire(t.Context(), "first")
 		time.Sleep(2 * time.Second)
-	}
-	for name, earlier := range map[string]func(*testing.T, *redlock.Locker, []*nodetest.Node){"won": compete, "lost": loseSplit} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem := nearbyNodes(3)
-				l := connect(t, redlock.Config{}, mem...)
-				slowDown(mem[2], lag)
-				earlier(t, l, mem)
-				compete(t, l, mem)
-			})
-		})
-	}
+		mem[0].Put("second", "competitor", 10*time.Second)
+		mustAcquire(t, l, "second")
+	})
 }
 
 // Two of five nodes are down, so every quorum needs the slow one.
