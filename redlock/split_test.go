@@ -4,17 +4,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -56,159 +52,63 @@ func burstsWithoutWinner(t *testing.T, lockers []*redlock.Locker, n int, pause t
 	return count
 }
 
-// wantWinnersDuringStalls runs n bursts while stop stalls a node again and again, for most of
-// NodeTimeout.
-func wantWinnersDuringStalls(t *testing.T, lockers []*redlock.Locker, n int, stop func() (resume func())) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var stalls sync.WaitGroup
-	stalls.Go(func() {
-		for ctx.Err() == nil {
-			resume := stop()
-			time.Sleep(450 * time.Millisecond)
-			resume()
-			time.Sleep(1100 * time.Microsecond)
-		}
-	})
-	if got := burstsWithoutWinner(t, lockers, n, 100*time.Millisecond); got > 1 {
-		t.Errorf("%d of %d bursts had no winner", got, n)
-	}
-	cancel()
-	stalls.Wait()
-}
-
-func TestFreeKeyHasWinnerWhileNodeKeepsStalling(t *testing.T) {
+// If no competitor follows one that gives up, about a fifth of the bursts have no winner.
+func TestFreeKeyUsuallyHasWinnerWhileNodeKeepsStalling(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := nearbyNodes(3)
-		wantWinnersDuringStalls(t, zonedHosts(t, 6, mem), 200, mem[2].Stop)
-	})
-}
-
-func TestFreeKeyHasWinnerWhileServerKeepsStalling(t *testing.T) {
-	if testing.Short() {
-		t.Skip("depends on timing")
-	}
-	var server *redisproc.TestServer
-	var local, remote []redlock.Node
-	for range 3 {
-		server = redisproc.StartForTest(t, redisproc.Options{})
-		proxy, err := redisproc.NewProxy(server.Addr())
-		if err != nil {
-			t.Fatal(err)
+		lockers := zonedHosts(t, 6, mem)
+		ctx, cancel := context.WithCancel(t.Context())
+		var stalls sync.WaitGroup
+		stalls.Go(func() {
+			for ctx.Err() == nil {
+				resume := mem[2].Stop()
+				time.Sleep(450 * time.Millisecond)
+				resume()
+				time.Sleep(1100 * time.Microsecond)
+			}
+		})
+		if n := burstsWithoutWinner(t, lockers, 200, 100*time.Millisecond); n > 20 {
+			t.Errorf("%d of 200 bursts had no winner", n)
 		}
-		t.Cleanup(proxy.Close)
-		proxy.Away(2 * time.Millisecond)
-		local = append(local, redlock.Redis(&redis.Options{Addr: server.Addr()}))
-		remote = append(remote, redlock.Redis(&redis.Options{Addr: proxy.Addr()}))
-	}
-	var lockers []*redlock.Locker
-	for host := range 6 {
-		nodes := slices.Clone(remote)
-		nodes[host%3] = local[host%3]
-		lockers = append(lockers, connect(t, redlock.Config{DurableNodes: true}, nodes...))
-	}
-	wantWinnersDuringStalls(t, lockers, 60, func() func() {
-		server.Stop()
-		return func() { server.Cont() }
+		cancel()
+		stalls.Wait()
 	})
-}
-
-// showLatency lets l see how slow its nodes are.
-func showLatency(t *testing.T, l *redlock.Locker) {
-	mustAcquire(t, l, time.Now().String())
-	time.Sleep(time.Second)
-}
-
-// loseSplit makes a try whose vote stays split after the last node has replied.
-func loseSplit(t *testing.T, l *redlock.Locker, mem []*nodetest.Node) {
-	showLatency(t, l)
-	mem[0].Put("split", "one", time.Minute)
-	mem[2].Put("split", "another", time.Minute)
-	if _, err := l.TryAcquire(t.Context(), "split"); err == nil {
-		t.Fatal("got the lock with one vote")
-	}
-	time.Sleep(time.Second)
 }
 
 // A client has died with its key on one node, so a retry would need the slow node too.
 func TestStaleKeyDoesNotOutvoteNodeThatHasSlowed(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct {
-		sinceSplit time.Duration // zero if there was none
-		keyAge     time.Duration
-	}{{0, 0}, {0, time.Second}, {time.Second, time.Second}, {time.Minute, 0}} {
-		for _, lag := range []time.Duration{40 * ms, 200 * ms, 450 * ms} {
-			for _, wait := range []time.Duration{0, 5 * time.Second} {
-				bubble.Test(t, func(t *testing.T) {
-					mem := nearbyNodes(3)
-					l := connect(t, redlock.Config{}, mem...)
-					slowDown(mem[2], lag)
-					if c.sinceSplit > 0 {
-						loseSplit(t, l, mem)
-						time.Sleep(c.sinceSplit)
-					} else {
-						showLatency(t, l)
-					}
-					mem[0].Put("k", "stale", 10*time.Second)
-					time.Sleep(c.keyAge)
-					begun := time.Now()
-					_, err := l.WithMaxWait(wait).Acquire(t.Context(), "k")
-					if took := time.Since(begun); err != nil || took > lag {
-						t.Errorf("%v, lag %v, wait %v: got %v after %v, want the lock in one round trip", c, lag, wait, err, took)
-					}
-				})
-			}
+	for _, lag := range []time.Duration{40 * time.Millisecond, 200 * time.Millisecond, 450 * time.Millisecond} {
+		for _, wait := range []time.Duration{0, 5 * time.Second} {
+			bubble.Test(t, func(t *testing.T) {
+				mem := nearbyNodes(3)
+				l := connect(t, redlock.Config{}, mem...)
+				slowDown(mem[2], lag)
+				mustAcquire(t, l, "shows the latency")
+				time.Sleep(time.Second)
+				mem[0].Put("k", "stale", 10*time.Second)
+				begun := time.Now()
+				if _, err := l.WithMaxWait(wait).Acquire(t.Context(), "k"); err != nil || time.Since(begun) > lag {
+					t.Errorf("lag %v, wait %v: got %v after %v, want the lock in one round trip", lag, wait, err, time.Since(begun))
+				}
+			})
 		}
 	}
 }
 
-// The slow node's vote would resolve each split, so the Lockers must all wait for it, or all
-// retry without it.
-func TestFreeKeyHasWinnerIfOnlyOneLockerHasLostSplit(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem := nearbyNodes(3)
-		lockers := zonedHosts(t, 2, mem)
-		slowDown(mem[2], 450*time.Millisecond)
-		loseSplit(t, lockers[0], mem)
-		showLatency(t, lockers[1])
-		begun := time.Now()
-		if burstsWithoutWinner(t, lockers, 1, 1) > 0 || time.Since(begun) >= 450*time.Millisecond {
-			t.Errorf("the burst had no winner before the slow node replied")
-		}
-	})
-}
-
-// The first try does not know that the node is slow. Its retry shows that it had a competitor.
-func TestLockerGivesUpFirstAfterRetryHasResolvedSplit(t *testing.T) {
+func TestTryDoesNotAwaitSlowNodeAfterCompetitorHasGivenUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const lag = 450 * time.Millisecond
 		mem := nearbyNodes(3)
 		l := connect(t, redlock.Config{}, mem...)
 		slowDown(mem[2], lag)
-		for _, key := range []string{"first", "second"} {
-			mem[0].Put(key, "competitor", 10*time.Second)
-			time.AfterFunc(50*time.Millisecond, func() { mem[0].Put(key, "competitor", time.Millisecond) })
-			begun := time.Now()
-			mustAcquire(t, l, key)
-			if took := time.Since(begun); took >= lag {
-				t.Errorf("the %s try took %v, so it waited for the slow node", key, took)
-			}
-			time.Sleep(2 * time.Second)
+		mustAcquire(t, l, "shows the latency")
+		time.Sleep(time.Second)
+		mem[0].Put("k", "competitor", 32*time.Millisecond) // a sixteenth of NodeTimeout
+		begun := time.Now()
+		mustAcquire(t, l, "k")
+		if took := time.Since(begun); took >= lag {
+			t.Errorf("the try took %v, so it waited for the slow node", took)
 		}
-	})
-}
-
-// The competitor may have died, or may run a release that always waits for the slow node.
-func TestLockerStopsGivingUpFirstIfCompetitorDoesNotFollow(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem := nearbyNodes(3)
-		l := connect(t, redlock.Config{}, mem...)
-		slowDown(mem[2], 450*time.Millisecond)
-		loseSplit(t, l, mem)
-		mem[0].Put("first", "competitor", 10*time.Second)
-		l.TryAcquire(t.Context(), "first")
-		time.Sleep(2 * time.Second)
-		mem[0].Put("second", "competitor", 10*time.Second)
-		mustAcquire(t, l, "second")
 	})
 }
 

@@ -30,8 +30,6 @@ type Nodes struct {
 	timeouts *timeouts
 
 	unanswered atomic.Int64 // the longest duration passed to RecordUnanswered since RecordAnswered
-
-	latestSplit atomic.Pointer[clock.Instant] // when a slow node last left a split unresolved, or nil
 }
 
 // NewNodes returns a set of nodes. The caller must start a goroutine for

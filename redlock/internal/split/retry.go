@@ -83,7 +83,7 @@ func Judge(n int, held bool, votes, previous Votes) Verdict {
 	// If a node is down, a single quarantine defeats even an attempt that has reached
 	// all the others. Check that its keys last.
 	degraded := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Unsent })
-	won := held && votes.hasWinner()
+	won := held && hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
 	switch {
 	case won && (final || !degraded):
 		return Taken

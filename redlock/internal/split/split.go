@@ -77,34 +77,6 @@ func (votes Votes) names(holder string) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder == holder })
 }
 
-// ShowsCompetitor reports whether previous was split while a vote was missing, and votes show
-// that one of its holders has since given up. A client that has died does not.
-func (votes Votes) ShowsCompetitor(previous Votes) bool {
-	missing, gaveUp := false, false
-	for i, was := range previous {
-		switch {
-		case !was.isCast():
-			missing = true
-		case was.Holder != "" && votes[i].isCast() && votes[i].Holder != was.Holder:
-			gaveUp = true
-		}
-	}
-	return missing && gaveUp && !previous.hasWinner()
-}
-
-func (v Vote) isCast() bool { return v.Vote == quorum.Granted || v.Vote == quorum.Denied }
-
-// hasWinner reports whether votes name one holder on a majority of the nodes.
-func (votes Votes) hasWinner() bool {
-	return hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
-}
-
-// IsRecent reports whether a key that has remaining left looks as if an acquire with the given
-// TTL had set it within maxAge.
-func IsRecent(remaining, ttl, maxAge time.Duration) bool {
-	return max(1, ttl-maxAge) <= remaining && remaining <= ttl+time.Millisecond // nodes round TTLs up
-}
-
 // A Wait describes an attempt whose votes are split so far.
 type Wait struct {
 	Votes, Previous Votes           // of this attempt, and of the call's previous one
