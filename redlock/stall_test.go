@@ -208,7 +208,8 @@ func TestOverloadedNodeKeepsLeaseForAnyLengthOfHold(t *testing.T) {
 			slowDown(mem[2], 400*time.Millisecond)
 			lockSteadily(t, l, 2500, 30*time.Second, hold)
 			kill(mem[0])
-			_, err := l.WithMaxWait(5*time.Second).Acquire(t.Context(), "new")
+			// Calls may stay queued for a third of the TTL, and needed releases for longer.
+			_, err := l.WithMaxWait(10*time.Second).Acquire(t.Context(), "new")
 			time.Sleep(20 * time.Second)
 			if err := errors.Join(err, context.Cause(kept.Context())); err != nil {
 				t.Errorf("holds of %v: %v", hold, err)

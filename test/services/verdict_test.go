@@ -239,6 +239,7 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	if err != nil {
 		return got
 	}
+	lease.Extend(t.Context(), cfg.TTL) // so is its first extension
 	works := lease.Extend(t.Context(), 2*cfg.TTL) == nil
 	queued, notified := true, true
 	if cfg.Fair && works {
