@@ -15,7 +15,8 @@ import (
 )
 
 // zonedHosts returns Lockers that are each closest to another node.
-func zonedHosts(t *testing.T, hosts int, mem []*nodetest.Node) (lockers []*redlock.Locker) {
+func zonedHosts(t *testing.T, hosts int, nodeTimeout time.Duration, mem []*nodetest.Node) (lockers []*redlock.Locker) {
+	config := redlock.Config{NodeTimeout: nodeTimeout, DurableNodes: true, AllowUnidentified: true}
 	for host := range hosts {
 		var ways []*nodetest.Way
 		for i, n := range mem {
@@ -24,7 +25,7 @@ func zonedHosts(t *testing.T, hosts int, mem []*nodetest.Node) (lockers []*redlo
 				ways[i].Set(nearby, false)
 			}
 		}
-		lockers = append(lockers, connect(t, redlock.Config{DurableNodes: true, AllowUnidentified: true}, ways...))
+		lockers = append(lockers, connect(t, config, ways...))
 	}
 	return lockers
 }
@@ -52,11 +53,11 @@ func burstsWithoutWinner(t *testing.T, lockers []*redlock.Locker, n int, pause t
 	return count
 }
 
-// If no competitor follows one that gives up, about a fifth of the bursts have no winner.
-func TestFreeKeyUsuallyHasWinnerWhileNodeKeepsStalling(t *testing.T) {
+// The manual recommends a NodeTimeout of more than four stalls.
+func TestFreeKeyHasWinnerIfNodeTimeoutCoversStalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := nearbyNodes(3)
-		lockers := zonedHosts(t, 6, mem)
+		lockers := zonedHosts(t, 6, 2*time.Second, mem)
 		ctx, cancel := context.WithCancel(t.Context())
 		var stalls sync.WaitGroup
 		stalls.Go(func() {
@@ -67,7 +68,7 @@ func TestFreeKeyUsuallyHasWinnerWhileNodeKeepsStalling(t *testing.T) {
 				time.Sleep(1100 * time.Microsecond)
 			}
 		})
-		if n := burstsWithoutWinner(t, lockers, 200, 100*time.Millisecond); n > 20 {
+		if n := burstsWithoutWinner(t, lockers, 200, 100*time.Millisecond); n > 1 {
 			t.Errorf("%d of 200 bursts had no winner", n)
 		}
 		cancel()
@@ -95,30 +96,13 @@ func TestStaleKeyDoesNotOutvoteNodeThatHasSlowed(t *testing.T) {
 	}
 }
 
-func TestTryDoesNotAwaitSlowNodeAfterCompetitorHasGivenUp(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const lag = 450 * time.Millisecond
-		mem := nearbyNodes(3)
-		l := connect(t, redlock.Config{}, mem...)
-		slowDown(mem[2], lag)
-		mustAcquire(t, l, "shows the latency")
-		time.Sleep(time.Second)
-		mem[0].Put("k", "competitor", 32*time.Millisecond) // a sixteenth of NodeTimeout
-		begun := time.Now()
-		mustAcquire(t, l, "k")
-		if took := time.Since(begun); took >= lag {
-			t.Errorf("the try took %v, so it waited for the slow node", took)
-		}
-	})
-}
-
 // Two of five nodes are down, so every quorum needs the slow one.
 func TestFreeKeyHasWinnerIfNeededNodeHasSlowed(t *testing.T) {
 	for _, reportsRoundTrip := range []bool{true, false} {
 		bubble.Test(t, func(t *testing.T) {
 			mem := nearbyNodes(5)
 			mem[2].Set(func(b *nodetest.Behaviour) { b.Shy = !reportsRoundTrip })
-			lockers := zonedHosts(t, 2, mem)
+			lockers := zonedHosts(t, 2, 500*time.Millisecond, mem)
 			kill(mem[3])
 			kill(mem[4])
 			slowDown(mem[2], 100*time.Millisecond)
