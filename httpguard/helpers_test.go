@@ -53,6 +53,8 @@ func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
 	if http2 {
 		s.EnableHTTP2 = true
 		s.StartTLS()
+		// A spare handshake could outlive the test, and race with the next one's seeding.
+		s.Client().Transport.(*http.Transport).MaxConnsPerHost = 1
 	} else {
 		s.Start()
 	}
