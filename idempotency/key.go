@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"net/url"
 	"strings"
 )
 
@@ -74,9 +75,9 @@ func ParseKey(text string) (Key, error) {
 		return Key{}, invalidf("malformed key %q: want operation:principal:value", text)
 	}
 	for i, part := range parts {
-		plain, err := unescapePart(part)
+		plain, err := url.PathUnescape(part)
 		if err != nil {
-			return Key{}, err
+			return Key{}, fmt.Errorf("%w: key field %q: %w", ErrInvalid, part, err)
 		}
 		parts[i] = plain
 	}
@@ -98,25 +99,4 @@ func appendEscaped(b []byte, part string) []byte {
 		}
 	}
 	return b
-}
-
-func unescapePart(part string) (string, error) {
-	var b strings.Builder
-	for part != "" {
-		before, after, found := strings.Cut(part, "%")
-		b.WriteString(before)
-		if !found {
-			break
-		}
-		if len(after) < 2 {
-			return "", invalidf("incomplete percent escape in key field %q", part)
-		}
-		c, err := hex.DecodeString(after[:2])
-		if err != nil {
-			return "", fmt.Errorf("%w: malformed percent escape in key field %q: %w", ErrInvalid, part, err)
-		}
-		b.Write(c)
-		part = after[2:]
-	}
-	return b.String(), nil
 }

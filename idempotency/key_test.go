@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -25,8 +26,8 @@ func TestKeyStringRoundTrips(t *testing.T) {
 		"", "orders", "a:b", "a:b:c:d", "::", "a::c", "a:b:%4", "a:b:%zz", "a:b:%61", "a:b:%3a", "a:b: ", "a:b:{",
 		"a:b:" + strings.Repeat("x", 256),
 	} {
-		if k, err := idempotency.ParseKey(text); err == nil {
-			t.Errorf("ParseKey(%q) = %+v, want an error", text, k)
+		if k, err := idempotency.ParseKey(text); !errors.Is(err, idempotency.ErrInvalid) {
+			t.Errorf("ParseKey(%q) = %+v, %v, want ErrInvalid", text, k, err)
 		}
 	}
 }
