@@ -74,7 +74,7 @@ func version() (string, any) {
 }
 
 func versionCommand(args []string, c cli.Console) (int, error) {
-	if err := cli.ParseModeOnly(args); err != nil {
+	if err := cli.ParseVersion(args, c); err != nil {
 		return 0, err
 	}
 	v, _ := version()

@@ -31,7 +31,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	fs.StringVar(&s.match, "match", "*", "run the command once for each pattern")
 	fs.BoolVar(&s.all, "all", false, "")
 	cli.FileFlag(fs, &s.json, "json")
-	parsed, err := cli.ParseFlags(fs, args)
+	parsed, err := cli.ParseFlagsLoosely(fs, args)
 	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err

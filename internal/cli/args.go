@@ -41,7 +41,7 @@ func newArgs() Args {
 // they ended with "--".
 func (a *Args) parse(fs *flag.FlagSet, args []string, afterEmpty bool) (terminated bool, err error) {
 	if err := ParseRedacted(fs, args); err != nil {
-		return false, err
+		return false, explainParseError(fs, args, err)
 	}
 	for i := 0; i < len(args)-fs.NArg(); i++ {
 		if args[i] == "--" {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,7 +22,20 @@ const (
 // ParseFlags parses args, and skips empty ones, such as a script's "$EXTRA". It returns
 // flag.ErrHelp if help was requested and an ArgError for a positional argument. Other
 // errors name the flag, the problem and the valid values.
+//
+// If a positional argument comes after an empty one, ParseFlags warns instead and ignores
+// the rest, because scripts rely on that. It still fails if the rest contains a flag.
 func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
+	return parseFlags(fs, args, false)
+}
+
+// ParseFlagsLoosely is like [ParseFlags], but the ignored arguments may contain flags. It is
+// for commands that only show information.
+func ParseFlagsLoosely(fs *flag.FlagSet, args []string) (Args, error) {
+	return parseFlags(fs, args, true)
+}
+
+func parseFlags(fs *flag.FlagSet, args []string, mayIgnoreFlags bool) (Args, error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
 	a := newArgs()
 	for afterEmpty := false; len(args) > 0; afterEmpty = true {
@@ -30,7 +44,15 @@ func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
 			return a, err
 		}
 		if arg := fs.Arg(0); arg != "" {
-			return a, cmp.Or[error](checkDetachedBool(fs, args), ArgError{arg})
+			losesFlag := !mayIgnoreFlags && slices.ContainsFunc(fs.Args(), flagLike.MatchString)
+			if !afterEmpty || losesFlag {
+				return a, cmp.Or[error](checkDetachedBool(fs, args), ArgError{arg})
+			}
+			if f, value := detachedBool(fs, args); f != nil {
+				f.Value.Set(strconv.FormatBool(value)) // ignoring "false" would reverse the flag's meaning
+			}
+			a.Warnings = append(a.Warnings, "an unexpected argument follows an empty one: it is ignored, and so are those after it")
+			break
 		}
 		args = skipEmpty(fs.Args())
 		if terminated && len(args) > 0 {
@@ -56,7 +78,11 @@ func skipEmpty(args []string) []string {
 func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, warnings Warnings, err error) {
 	fs.SetOutput(io.Discard)
 	a := newArgs()
-	if _, err := a.parse(fs, args, false); err != nil || fs.NArg() == 0 {
+	_, err = a.parse(fs, args, false)
+	if err == nil && fs.NArg() == 0 && a.Given["key"] && !a.Given["cert"] {
+		err = errors.New("flag -key names the file of a TLS private key: write the lock's key without a flag")
+	}
+	if err != nil || fs.NArg() == 0 {
 		return "", false, a.Warnings, err
 	}
 	key = fs.Arg(0)
@@ -78,24 +104,36 @@ func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, war
 // ErrDetachedBool marks the error for arguments such as "-fair true".
 var ErrDetachedBool = errors.New("takes no separate value")
 
-// checkDetachedBool returns an error if fs stopped parsing args at what looks like the
-// value of a boolean flag, as in "-fair true".
+// checkDetachedBool returns an error if [detachedBool] finds a flag.
 func checkDetachedBool(fs *flag.FlagSet, args []string) error {
+	f, value := detachedBool(fs, args)
+	switch {
+	case f == nil:
+		return nil
+	case value:
+		return fmt.Errorf("flag -%s %w: write -%[1]s or -%[1]s=true", f.Name, ErrDetachedBool)
+	}
+	return fmt.Errorf("flag -%s %w: write -%[1]s=false", f.Name, ErrDetachedBool)
+}
+
+// detachedBool returns a boolean flag and its value if fs stopped parsing args at what looks
+// like that value, as in "-fair true". Otherwise f is nil.
+func detachedBool(fs *flag.FlagSet, args []string) (f *flag.Flag, value bool) {
 	parsed := len(args) - fs.NArg()
 	if parsed == 0 || !strings.HasPrefix(args[parsed-1], "-") {
-		return nil
+		return nil, false
 	}
-	f := fs.Lookup(strings.TrimLeft(args[parsed-1], "-"))
+	f = fs.Lookup(strings.TrimLeft(args[parsed-1], "-"))
 	if f == nil || !isBoolFlag(f) {
-		return nil
+		return nil, false
 	}
 	switch strings.ToLower(fs.Arg(0)) {
 	case "true", "1", "yes", "on":
-		return fmt.Errorf("flag -%s %w: write -%[1]s or -%[1]s=true", f.Name, ErrDetachedBool)
+		return f, true
 	case "false", "0", "no", "off":
-		return fmt.Errorf("flag -%s %w: write -%[1]s=false", f.Name, ErrDetachedBool)
+		return f, false
 	}
-	return nil
+	return nil, false
 }
 
 // ArgError reports an unexpected positional argument. Its message omits the argument,

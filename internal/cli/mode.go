@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"flag"
+	"io"
 	"slices"
 	"strings"
 )
@@ -28,14 +30,19 @@ func (m ModeFlags) Check() error {
 }
 
 // ParseModeOnly checks the arguments of a command that has no flags other than the
-// [ModeFlags]. Its errors are those of [ParseFlags] and [ModeFlags.Check].
+// [ModeFlags]. Its errors are those of [ParseFlagsLoosely] and [ModeFlags.Check].
 func ParseModeOnly(args []string) error {
+	return ParseVersion(args, Console{Stderr: io.Discard})
+}
+
+// ParseVersion checks the arguments of the version command. It is like [ParseModeOnly], and
+// also prints warnings.
+func ParseVersion(args []string, c Console) error {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	mode := DefineModeFlags(fs)
-	if _, err := ParseFlags(fs, args); err != nil {
-		return err
-	}
-	return mode.Check()
+	parsed, err := ParseFlagsLoosely(fs, args)
+	parsed.Warnings.Print(c)
+	return cmp.Or(err, mode.Check())
 }
 
 // cutModeFlags checks the [ModeFlags] among args, and returns the other arguments that are

@@ -30,7 +30,9 @@ func (p Program) Run(args []string, c Console) int {
 			args = slices.Insert(slices.Clone(rest), 1, "") // the command may refuse it
 		}
 	}
-	name := p.Default
+	commands := maps.Clone(p.Commands)
+	commands["help"] = p.printHelp
+	name, all := p.Default, args
 	switch {
 	case len(args) == 0 && name == "":
 		fmt.Fprint(c.Stderr, p.Help("help"))
@@ -41,10 +43,9 @@ func (p Program) Run(args []string, c Console) int {
 	case !strings.HasPrefix(args[0], "-"):
 		name, args = args[0], args[1:]
 	case name == "" && slices.Contains([]string{"-h", "-help", "--help"}, args[0]):
-		name, args = "help", nil
+		name = "help"
+		commands["help"] = func(args []string, _ Console) (int, error) { return 0, checkHelp(args) }
 	}
-	commands := maps.Clone(p.Commands)
-	commands["help"] = p.printHelp
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(commands)), func(n string) bool { return p.Help(n) == "" })
 
 	var status int
@@ -60,12 +61,15 @@ func (p Program) Run(args []string, c Console) int {
 	if stray, ok := errors.AsType[ArgError](err); ok && slices.Contains(names, stray.Arg) {
 		err = fmt.Errorf("command %q must come before the flags: %s %[1]s [flags]", stray.Arg, c.Program)
 	}
+	if help, ok := errors.AsType[helpWordError](err); ok && p.Help(help.word) != "" {
+		err = flag.ErrHelp
+	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(c.Stdout, p.Help(name))
 		return ExitOK
 	case err != nil:
-		fmt.Fprintf(c.Stderr, "%s: %v\nRun %q for usage.\n", c.Program, err, strings.TrimSpace(c.Program+" help "+name))
+		fmt.Fprintf(c.Stderr, "%s: %v\nRun %q for usage.\n", c.Program, explainDash(all, err), strings.TrimSpace(c.Program+" help "+name))
 		return ExitUsage
 	}
 	return status

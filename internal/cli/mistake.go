@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// nodesAdvice answers the flags with which redis-cli describes a server.
+const nodesAdvice = "the host, port, password and database belong in -nodes, as in -nodes redis://:PASSWORD@HOST:PORT/0"
+
+// A helpWordError is a request for help by -h, followed by a word. Unless the word is a help
+// topic, it is probably a host, as for redis-cli. The message omits it, because it may
+// contain a password.
+type helpWordError struct{ word string }
+
+func (helpWordError) Error() string {
+	return "flag -h prints the help and takes no value: " + nodesAdvice
+}
+
+// checkHelp returns a helpWordError if args start with -h and a word, and otherwise
+// [flag.ErrHelp].
+func checkHelp(args []string) error {
+	name, word, _ := splitFlag(args[0])
+	if _, err := strconv.ParseBool(word); err == nil { // -h=true
+		word = ""
+	}
+	if rest := skipEmpty(args[1:]); word == "" && len(rest) > 0 {
+		word = rest[0]
+	}
+	if name != "h" || word == "" || strings.HasPrefix(word, "-") {
+		return flag.ErrHelp
+	}
+	return helpWordError{word}
+}
+
+var (
+	notAlphanumeric = regexp.MustCompile(`[^0-9a-z]`)
+
+	// attachedValue matches what looks like -aPASSWORD, -pPORT or -wTIME, without the hyphen.
+	attachedValue = regexp.MustCompile(`^(?:a[a-z]*[^a-z-]|[pw]\d)`)
+)
+
+// explainParseError adds the likely cause to err, with which fs rejected args.
+func explainParseError(fs *flag.FlagSet, args []string, err error) error {
+	if errors.Is(err, flag.ErrHelp) {
+		return checkHelp(args[len(args)-fs.NArg()-1:])
+	}
+	const undefined = "flag provided but not defined: -"
+	name, ok := strings.CutPrefix(err.Error(), undefined)
+	if !ok {
+		return err
+	}
+	var advice string
+	fs.VisitAll(func(f *flag.Flag) {
+		if simplifyName(f.Name) == simplifyName(name) && len(name) > 1 {
+			advice = "write -" + f.Name
+		}
+	})
+	if advice == "" && attachedValue.MatchString(name) {
+		name = name[:1]
+	}
+	if advice == "" {
+		advice = foreignFlagAdvice(fs, name)
+	}
+	if advice == "" {
+		return err
+	}
+	return errors.New(undefined + name + ": " + advice)
+}
+
+// simplifyName returns a flag's name without letter case and punctuation.
+func simplifyName(name string) string {
+	return notAlphanumeric.ReplaceAllString(strings.ToLower(name), "")
+}
+
+// foreignFlagAdvice returns what fs offers instead of a flag of flock or redis-cli, or "".
+func foreignFlagAdvice(fs *flag.FlagSet, name string) string {
+	if fs.Lookup("wait") != nil {
+		switch name {
+		case "w", "timeout":
+			return "write -wait, as in -wait 5s"
+		case "n", "nb", "nonblock":
+			return "to try once, omit -wait; a database number belongs in the URLs of -nodes"
+		case "s":
+			return "for a read lock, write -shared"
+		}
+	}
+	switch name {
+	case "p", "a", "n", "u", "host", "port", "user", "pass", "password":
+		if fs.Lookup("nodes") != nil {
+			return nodesAdvice
+		}
+	}
+	return ""
+}
+
+// Word processors replace "-" and "--" with other dashes.
+var (
+	otherDash = regexp.MustCompile(`^[\x{2010}-\x{2015}\x{2212}]`)
+	flagLike  = regexp.MustCompile(`^[-\x{2010}-\x{2015}\x{2212}]+\pL`)
+)
+
+// explainDash adds a cause to err if one of args starts with a dash other than a hyphen.
+// The arguments after "--" belong to another program.
+func explainDash(args []string, err error) error {
+	for _, arg := range args {
+		if arg == "--" {
+			break
+		}
+		if dash := otherDash.FindString(arg); dash != "" {
+			return fmt.Errorf("%w; an argument starts with the dash %#U: retype it with hyphens, as - or --", err, []rune(dash)[0])
+		}
+	}
+	return err
+}
