@@ -1,7 +1,10 @@
 package httpguard
 
 import (
+	"fmt"
+	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -20,6 +23,29 @@ var unstorable = headerSet("Set-Cookie", "Set-Cookie2", "Authorization", "Authen
 	"Traceparent", "Tracestate", "Baggage", "B3", "Uber-Trace-Id", "X-Amzn-Trace-Id", "X-Cloud-Trace-Context",
 	"X-Request-Id", "X-Correlation-Id", replayedHeader, degradedHeader)
 
+// resolveHeader validates name, the value of a setting, and returns its canonical
+// form, or fallback if name is empty.
+func resolveHeader(setting, name, fallback string) (string, error) {
+	if name == "" {
+		return fallback, nil
+	}
+	if !headerName.MatchString(name) {
+		return "", fmt.Errorf("%s is %q: want a valid header name, such as %s", setting, name, fallback)
+	}
+	return http.CanonicalHeaderKey(name), nil
+}
+
+// headerName matches a token as defined in RFC 9110, section 5.6.2.
+var headerName = regexp.MustCompile("^[0-9A-Za-z!#$%&'*+.^_`|~-]+$")
+
+// allowedHeaders returns the set of headers that c stores, unless they are unstorable.
+func (c IdempotentConfig) allowedHeaders() map[string]bool {
+	allowed := headerSet(splitNames(c.StoreHeaders)...)
+	maps.Copy(allowed, storable)
+	delete(allowed, c.ReplayHeader)
+	return allowed
+}
+
 func headerSet(names ...string) map[string]bool {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -31,7 +57,7 @@ func headerSet(names ...string) map[string]bool {
 // storedHeader returns the headers that the handler added or changed and that
 // may be stored, given the headers before and after it ran. Unchanged headers
 // came from outer middleware, which sets them again on a replay.
-func storedHeader(before, after http.Header, listed map[string]bool) http.Header {
+func storedHeader(before, after http.Header, allowed map[string]bool) http.Header {
 	named := map[string]bool{}
 	for _, line := range after["Connection"] {
 		for name := range strings.SplitSeq(line, ",") {
@@ -42,7 +68,7 @@ func storedHeader(before, after http.Header, listed map[string]bool) http.Header
 	for name, values := range after {
 		canonical := http.CanonicalHeaderKey(name)
 		switch {
-		case !storable[canonical] && !listed[canonical],
+		case !allowed[canonical],
 			unstorable[canonical], named[canonical],
 			strings.HasPrefix(canonical, "Proxy-"), strings.HasPrefix(canonical, "X-B3-"),
 			len(values) == 0, slices.Equal(values, before[name]):

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -29,20 +31,29 @@ type IdempotentConfig struct {
 	// Operation returns the name of the requested operation. Keys are scoped to
 	// this name, so the same key can be used independently for two operations.
 	// If nil, the name is the method and path, as in "POST /orders".
+	// The function may read r.Body; the handler still receives the whole body.
 	//
 	// The name also labels [idempotency.Trace] events. If paths contain IDs,
 	// [http.Request.Pattern] is a better label.
 	Operation func(*http.Request) string
 
-	// Methods lists the HTTP methods to guard. Safe methods such as GET are not
-	// allowed. If nil, POST and PATCH are guarded. Requests with other methods
-	// pass through, and [SubmitOnce] treats them as having no key, even if a
-	// second Idempotent further inside would guard them.
+	// Methods lists the HTTP methods to guard. Letter case and spaces do not
+	// matter, so " post" guards POST. A safe method is never guarded, and
+	// listing one in its standard form, such as "GET", is an error. If nil, POST
+	// and PATCH are guarded. An empty list that is not nil guards nothing.
+	//
+	// Requests with other methods pass through, and [SubmitOnce] treats them as
+	// having no key, even if a second Idempotent further inside would guard them.
 	Methods []string
 
 	// KeyHeader is the name of the request header that carries the idempotency
 	// key. If empty, "Idempotency-Key" is used.
 	KeyHeader string
+
+	// ReplayHeader is the name of the response header that marks a replay, with
+	// the value "true". A header of this name is never stored. If empty,
+	// "Idempotent-Replayed" is used.
+	ReplayHeader string
 
 	// Required rejects requests that have no key with status 400. If false,
 	// they reach the handler without a check for duplicates, unless
@@ -189,7 +200,8 @@ type IdempotentConfig struct {
 	// Content-Encoding, Content-Disposition, Content-Location,
 	// X-Content-Type-Options, Location, ETag, Last-Modified, Link and Vary.
 	// Headers specific to a connection, time, trace or session, such as Date
-	// and Set-Cookie, are never stored, even if listed.
+	// and Set-Cookie, are never stored, even if listed. Letter case and spaces
+	// do not matter.
 	StoreHeaders []string
 
 	// Redact, if non-nil, removes sensitive data such as card numbers from a
@@ -238,6 +250,7 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 	if c.Methods == nil {
 		c.Methods = []string{http.MethodPost, http.MethodPatch}
 	}
+	c.Methods = withStandardSpellings(c.Methods)
 	if c.Fingerprint == nil {
 		c.Fingerprint = Fingerprint
 	}
@@ -261,13 +274,34 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 		c.MaxResponse = 1 << 20
 	}
 	var err error
-	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
+	if c.KeyHeader, err = resolveHeader("KeyHeader", c.KeyHeader, standardHeader); err != nil {
+		return c, fmt.Errorf("httpguard: IdempotentConfig.%w", err)
+	}
+	if c.ReplayHeader, err = resolveHeader("ReplayHeader", c.ReplayHeader, replayedHeader); err != nil {
 		return c, fmt.Errorf("httpguard: IdempotentConfig.%w", err)
 	}
 	if c.DocsURL, err = resolveDocsURL(c.DocsURL); err != nil {
 		return c, fmt.Errorf("httpguard: IdempotentConfig.%w", err)
 	}
 	return c, c.validate()
+}
+
+// withStandardSpellings returns methods and their upper-case forms, except the safe
+// ones. The original spellings stay, because a client may send them.
+func withStandardSpellings(methods []string) []string {
+	all := slices.Clone(methods)
+	for _, name := range splitNames(methods) {
+		if method := strings.ToUpper(name); !isSafeMethod(method) {
+			all = append(all, method)
+		}
+	}
+	return all
+}
+
+// splitNames returns the methods or header names in list. Neither can contain a
+// space or a comma.
+func splitNames(list []string) []string {
+	return strings.Fields(strings.ReplaceAll(strings.Join(list, " "), ",", " "))
 }
 
 // minKeylessWindow leaves time to renew the lease, which lasts one window.

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
@@ -18,6 +20,7 @@ func TestIdempotentConfigIsChecked(t *testing.T) {
 	for want, cfg := range map[string]httpguard.IdempotentConfig{
 		"Principal":                  {},
 		"Methods":                    {Principal: userHeader, Methods: []string{"POST", "GET"}},
+		"ReplayHeader":               {Principal: userHeader, ReplayHeader: "X Replayed"},
 		"MaxBody":                    {Principal: userHeader, MaxBody: -1},
 		"MaxResponse":                {Principal: userHeader, MaxResponse: -1},
 		"Statuses":                   {Principal: userHeader, Statuses: 2},
@@ -85,5 +88,59 @@ func TestOperationMustHaveAName(t *testing.T) {
 	wantProblem(t, s.post(), http.StatusInternalServerError, "misconfigured")
 	if s.runs.Load() != 0 {
 		t.Error("the handler ran")
+	}
+}
+
+func TestMethodsIgnoreCaseAndSpaces(t *testing.T) {
+	for list, guarded := range map[string]string{"post": "POST post", "PUT; POST": "PUT POST", "put, post": "PUT POST", "get; GET; ": "get"} {
+		s := newService(t, httpguard.IdempotentConfig{Methods: strings.Split(list, ";"), Required: true}, idempotency.Config{})
+		for _, method := range []string{"POST", "post", "PUT", "GET", "get"} {
+			rejected := record(s.handler, request(method, "/orders", "{}")).status == http.StatusBadRequest
+			if want := slices.Contains(strings.Fields(guarded), method); rejected != want {
+				t.Errorf("Methods %q: %s guarded = %t, want %t", list, method, rejected, want)
+			}
+		}
+	}
+}
+
+func TestReplayHeaderMarksReplaysAndIsNotStored(t *testing.T) {
+	var stored http.Header
+	s := newService(t, httpguard.IdempotentConfig{
+		ReplayHeader: "x-replayed",
+		StoreHeaders: []string{"X-Replayed", " x-cost "},
+		Redact:       func(r *httpguard.Response) { stored = r.Header },
+	}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Replayed", "false")
+		w.Header().Set("X-Cost", "3")
+	}
+	for _, want := range []string{"false", "true"} {
+		if h := s.post().header; h.Get("X-Replayed") != want || h.Get("X-Cost") != "3" || h.Get("Idempotent-Replayed") != "" {
+			t.Errorf("got %v, want X-Cost, and X-Replayed %s as the only mark", h, want)
+		}
+	}
+	if stored.Get("X-Replayed") != "" {
+		t.Errorf("stored %v", stored)
+	}
+}
+
+// Stored fingerprints cover what Operation left unread, so Fingerprint must see no more.
+func TestOperationMayReadBody(t *testing.T) {
+	read := func(r *http.Request) string {
+		body, _ := io.ReadAll(r.Body)
+		return string(body)
+	}
+	s := newService(t, httpguard.IdempotentConfig{
+		Operation: read,
+		Fingerprint: func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
+			if rest := read(r); rest != "" {
+				t.Errorf("Fingerprint read %q", rest)
+			}
+			return httpguard.Fingerprint(s, r, body)
+		},
+	}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) }
+	if a := s.post(); a.body != `{"skuId":1}` {
+		t.Errorf("the handler read %q", a.body)
 	}
 }

@@ -3,7 +3,6 @@ package httpguard
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -12,21 +11,6 @@ import (
 // standardHeader is the header defined by
 // draft-ietf-httpapi-idempotency-key-header.
 const standardHeader = "Idempotency-Key"
-
-// resolveKeyHeader validates name and returns its canonical form, or the standard
-// header if name is empty.
-func resolveKeyHeader(name string) (string, error) {
-	if name == "" {
-		return standardHeader, nil
-	}
-	if !headerName.MatchString(name) {
-		return "", fmt.Errorf("KeyHeader is %q: want a valid header name, such as X-Request-Id", name)
-	}
-	return http.CanonicalHeaderKey(name), nil
-}
-
-// headerName matches a token as defined in RFC 9110, section 5.6.2.
-var headerName = regexp.MustCompile("^[0-9A-Za-z!#$%&'*+.^_`|~-]+$")
 
 const maxKey = 255 // bytes, without quotes
 

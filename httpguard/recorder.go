@@ -209,9 +209,9 @@ func (r *recorder) finish() {
 
 // response returns the response to store after the handler returns. complete is
 // false if the body exceeded the limit and was streamed.
-func (r *recorder) response(listed map[string]bool) (response Response, complete bool) {
+func (r *recorder) response(allowed map[string]bool) (response Response, complete bool) {
 	r.setDefaultStatus()
-	response = Response{r.status, storedHeader(r.before, r.snapshot, listed), r.body.Bytes()}
+	response = Response{r.status, storedHeader(r.before, r.snapshot, allowed), r.body.Bytes()}
 	if kind := r.sniffContentType(); kind != "" {
 		response.Header.Set("Content-Type", kind)
 	}

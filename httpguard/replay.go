@@ -11,7 +11,7 @@ import (
 // response is too large or is gRPC, the result is a tombstone, which keeps only
 // the status and the Location header.
 func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
-	response, complete := rec.response(i.listed)
+	response, complete := rec.response(i.allowed)
 	if i.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
 		i.Redact(&response)
@@ -46,11 +46,11 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, c guardCall,
 	// Filter the headers again: responses stored by a Reconciler or by the
 	// handler's own transaction have not been filtered.
 	length, flushed := response.Header["Content-Length"], response.Header["Transfer-Encoding"] != nil
-	response.Header = storedHeader(nil, response.Header, i.listed)
+	response.Header = storedHeader(nil, response.Header, i.allowed)
 	if length != nil {
 		response.Header["Content-Length"] = length
 	}
-	w.Header().Set(replayedHeader, "true")
+	w.Header().Set(i.ReplayHeader, "true")
 	response.Send(w) // ignore the error: the client may have disconnected
 	if flushed {     // omit Content-Length, as the original response did
 		http.NewResponseController(w).Flush()

@@ -104,7 +104,7 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 		c.Decided = func(*http.Request, Decision, error) {}
 	}
 	var err error
-	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
+	if c.KeyHeader, err = resolveHeader("KeyHeader", c.KeyHeader, standardHeader); err != nil {
 		return c, fmt.Errorf("httpguard: SubmitConfig.%w", err)
 	}
 	switch c.DocsURL, err = resolveDocsURL(c.DocsURL); {

@@ -45,7 +45,10 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	rec := newTxRecorder(w, i.MaxResponse)
 	ctx, removeKept := keepUploads(r.Context())
 	defer removeKept()
-	info, err := guardInternals.DoUnrecorded(ctx, c.guard, shortenKeyPart(i.Operation(r)), shortenKeyPart(principal),
+	buffered := r.Body.(*bufferedBody)
+	operation := shortenKeyPart(i.Operation(r))
+	restoreBody(r, buffered)
+	info, err := guardInternals.DoUnrecorded(ctx, c.guard, operation, shortenKeyPart(principal),
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		})
