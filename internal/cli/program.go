@@ -30,8 +30,6 @@ func (p Program) Run(args []string, c Console) int {
 			args = slices.Insert(slices.Clone(rest), 1, "") // the command may refuse it
 		}
 	}
-	commands := maps.Clone(p.Commands)
-	commands["help"] = p.printHelp
 	name, all := p.Default, args
 	switch {
 	case len(args) == 0 && name == "":
@@ -42,10 +40,9 @@ func (p Program) Run(args []string, c Console) int {
 		name, args = "version", args[1:]
 	case !strings.HasPrefix(args[0], "-"):
 		name, args = args[0], args[1:]
-	case name == "" && slices.Contains([]string{"-h", "-help", "--help"}, args[0]):
-		name = "help"
-		commands["help"] = func(args []string, _ Console) (int, error) { return 0, checkHelp(args) }
 	}
+	commands := maps.Clone(p.Commands)
+	commands["help"] = p.printHelp
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(commands)), func(n string) bool { return p.Help(n) == "" })
 
 	var status int
@@ -53,6 +50,8 @@ func (p Program) Run(args []string, c Console) int {
 	switch run := commands[name]; {
 	case run != nil:
 		status, err = run(args, c)
+	case name == "" && slices.Contains([]string{"-h", "-help", "--help"}, args[0]):
+		name, err = "help", checkHelp(args)
 	case name == "" && p.Default == "":
 		err = fmt.Errorf("the first argument must be a command: %s", OneOf(names))
 	default: // do not echo the name: it may be a URL with a password

@@ -312,3 +312,14 @@ func TestTxGuardRejectsRunDegraded(t *testing.T) {
 	_, _, err = g.Do(t.Context(), r, s.place)
 	wantErr(t, "Do", err, idempotency.ErrInvalid)
 }
+
+func TestTxHandlerGetsBodyThatOperationRead(t *testing.T) {
+	g := newShop(t, directDrivers[0]).guard(t, 1, pgstore.TxConfig{})
+	h := protect(t, g, httpguard.IdempotentConfig{Operation: func(r *http.Request) string {
+		body, _ := io.ReadAll(r.Body)
+		return string(body)
+	}}, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
+	for _, key := range []string{"k", ""} {
+		wantResponse(t, post(h, key), http.StatusOK, "one book")
+	}
+}
