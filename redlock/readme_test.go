@@ -97,9 +97,9 @@ func TestREADMEProgram(t *testing.T) {
 	const check = "ctx, cancel := context.WithCancelCause(ctx); defer cancel(nil)\n" +
 		"if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
 	replace(`"log"`, `"errors"; "log"; "os"`)
-	replace("err = locker.With", check+before+"err = locker.With")
+	replace("return locker.With", check+before+"err = locker.With")
 	replace("return nil", inside+"return ctx.Err()")
-	replace("\n}\n", "\nlog.Print(`outcome: `, outcome(err))\n}\n") // at the end of main
+	replace("})\n}\n", "})\nlog.Print(`outcome: `, outcome(err))\nreturn err\n}\n") // at the end of run
 	program += goSnippet(t, "../docs/recipes.md", "func checkNodes(")
 	program += goSnippet(t, "../docs/recipes.md", "func outcome(")
 	binary := buildProgram(t, program)
@@ -114,7 +114,8 @@ func TestREADMEProgram(t *testing.T) {
 			}
 		}
 		ran := strings.Contains(string(out), "building the report")
-		if err != nil || !strings.Contains(string(out), "outcome: "+test.want) || ran == strings.HasPrefix(test.want, "not started") {
+		wrongStatus := (err == nil) != (test.want == "done\n")
+		if wrongStatus || !strings.Contains(string(out), "outcome: "+test.want) || ran == strings.HasPrefix(test.want, "not started") {
 			t.Errorf("case %d: want %q, got error %v and output\n%s", i, test.want, err, out)
 		}
 	}
@@ -150,7 +151,8 @@ func TestREADMEProgramOnThreeMasters(t *testing.T) {
 	binary := buildProgram(t, program)
 	for stopped, want := range []string{"building the report", "building the report", "no quorum"} {
 		out, err := exec.CommandContext(t.Context(), binary).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), want) {
+		wrongStatus := (err != nil) != (want == "no quorum")
+		if wrongStatus || !strings.Contains(string(out), want) {
 			t.Fatalf("with %d servers stopped: want %q, got error %v and output\n%s", stopped, want, err, out)
 		}
 		servers[stopped].Kill()
