@@ -66,6 +66,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
 		"mount": "test/postgres/txrecipes_test.go", "newLocker": "test/interop/miniredis_test.go",
+		"newRedisGuard": "idempotency/redisstore/example_test.go",
 	} {
 		recipe := findFunc(page, name)
 		if recipe == "" || !strings.Contains(read(t, file), recipe) {
@@ -288,6 +289,7 @@ var packages = map[string]string{
 	"tracelog":    "github.com/quorumlock/quorumlock/tracelog",
 	"idempotency": "github.com/quorumlock/quorumlock/idempotency",
 	"pgstore":     "github.com/quorumlock/quorumlock/idempotency/pgstore",
+	"redisstore":  "github.com/quorumlock/quorumlock/idempotency/redisstore",
 	"jobs":        "github.com/quorumlock/quorumlock/redlock/jobs",
 	"redlock":     "github.com/quorumlock/quorumlock/redlock",
 	"redlocktest": "github.com/quorumlock/quorumlock/redlocktest",

@@ -380,3 +380,18 @@ func TestRetryReconcilesAfterServerCrash(t *testing.T) {
 		t.Errorf("after lease expiry: %q, %+v, %v, %d orders", r.Response, info, err, orders)
 	}
 }
+
+func TestDocumentedGuardsShareRecords(t *testing.T) {
+	client := dial(t, serve(t, "--appendonly", "yes", "--appendfsync", "no").Addr())
+	var runs atomic.Int32
+	for range 2 {
+		g, err := newRedisGuard(t.Context(), client, idempotency.RunAgain)
+		must(t, err)
+		result, _, err := g.Do(t.Context(), asked, answers(&runs, "order 1"))
+		must(t, err)
+		must(t, g.Wait(t.Context()))
+		if string(result.Response) != "order 1" || runs.Load() != 1 {
+			t.Fatalf("got %q after %d runs, want order 1 after one", result.Response, runs.Load())
+		}
+	}
+}
