@@ -103,6 +103,7 @@ func TestCommands(t *testing.T) {
 		{"-h drill", 0, "Usage: redlock-bench [run]", ""},
 		{"-nodes redis://ADDR '' x", 1, "", "it is ignored"},
 		{"run '' x -nodes redis://ADDR", 2, "", "unexpected argument"},
+		{"-nodes redis://ADDR '' -strict doctor", 2, "", `"doctor" must come before the flags`},
 		{"walk", 2, "", "unknown command: want compare, "},
 		{"redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" for usage"},

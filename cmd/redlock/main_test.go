@@ -61,10 +61,11 @@ func TestCommands(t *testing.T) {
 		{"doctor -h -strict", 0, "Usage: redlock doctor"},
 		{"doctor --help host", 0, "Usage: redlock doctor"},
 		{"exec -w 5s job -- ./missing", 2, "-w: write -wait"},
-		{"exec -n job -- ./missing", 2, "-n: to try once, omit -wait"},
+		{"exec -n job -- ./missing", 2, "-n: to try once, write -wait 0"},
 		{"locks -p 6379", 2, "-p: the host, port, password and database belong in -nodes"},
 		{"doctor -a hunter2", 2, "belong in -nodes"},
 		{"doctor -ahunter2", 2, "belong in -nodes"},
+		{"doctor -allowUnidentifed", 2, "not defined: -allowUnidentifed"},
 		{"init -besteffort", 2, "write -best-effort"},
 		{"exec -key job -- ./missing", 2, "write the lock's key without a flag"},
 		{"exec –strict job -- ./missing", 2, "U+2013"},
@@ -74,6 +75,11 @@ func TestCommands(t *testing.T) {
 			t.Errorf("%q printed a password: %s", test.args, text)
 		}
 	}
+}
+
+func TestQuotedFlagsAreRefused(t *testing.T) {
+	inProcess.Check(t, 2, "-p ...: do not quote", "doctor", "-p 6379 -a hunter2")
+	inProcess.Check(t, 2, "unexpected argument", "init", "-unused", "", " -prefix p:")
 }
 
 func TestVersionReportsRelease(t *testing.T) {

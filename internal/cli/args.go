@@ -28,6 +28,7 @@ func (w Warnings) Print(c Console) {
 type Args struct {
 	Given      map[string]bool // the flags that were given
 	AfterEmpty map[string]bool // those that follow an empty argument
+	Stray      string          // the first of the ignored arguments; see [ParseFlags]
 	Warnings   Warnings
 
 	values map[string][]string // the distinct values of each flag, in order

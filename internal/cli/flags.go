@@ -51,6 +51,7 @@ func parseFlags(fs *flag.FlagSet, args []string, mayIgnoreFlags bool) (Args, err
 			if f, value := detachedBool(fs, args); f != nil {
 				f.Value.Set(strconv.FormatBool(value)) // ignoring "false" would reverse the flag's meaning
 			}
+			a.Stray = arg
 			a.Warnings = append(a.Warnings, "an unexpected argument follows an empty one: it is ignored, and so are those after it")
 			break
 		}

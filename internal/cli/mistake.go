@@ -40,8 +40,8 @@ func checkHelp(args []string) error {
 var (
 	notAlphanumeric = regexp.MustCompile(`[^0-9a-z]`)
 
-	// attachedValue matches what looks like -aPASSWORD, -pPORT or -wTIME, without the hyphen.
-	attachedValue = regexp.MustCompile(`^(?:a[a-z]*[^a-z-]|[pw]\d)`)
+	// attachedPassword matches the name in -aPASSWORD, but not a misspelled -at-least or -all.
+	attachedPassword = regexp.MustCompile(`^a(?:[^a-z-]|[^lt].*[^a-z-])`)
 )
 
 // explainParseError adds the likely cause to err, with which fs rejected args.
@@ -54,20 +54,21 @@ func explainParseError(fs *flag.FlagSet, args []string, err error) error {
 	if !ok {
 		return err
 	}
-	var advice string
+	first, _, hasSpace := strings.Cut(name, " ") // the rest may contain a password
+	if hasSpace && !strings.Contains(first, "://") {
+		return errors.New(undefined + first + " ...: do not quote several arguments as one")
+	}
+	if attachedPassword.MatchString(name) {
+		name = "a..."
+	}
+	advice := foreignFlagAdvice(fs, name)
 	fs.VisitAll(func(f *flag.Flag) {
 		if simplifyName(f.Name) == simplifyName(name) && len(name) > 1 {
 			advice = "write -" + f.Name
 		}
 	})
-	if advice == "" && attachedValue.MatchString(name) {
-		name = name[:1]
-	}
 	if advice == "" {
-		advice = foreignFlagAdvice(fs, name)
-	}
-	if advice == "" {
-		return err
+		return errors.New(undefined + name)
 	}
 	return errors.New(undefined + name + ": " + advice)
 }
@@ -84,13 +85,13 @@ func foreignFlagAdvice(fs *flag.FlagSet, name string) string {
 		case "w", "timeout":
 			return "write -wait, as in -wait 5s"
 		case "n", "nb", "nonblock":
-			return "to try once, omit -wait; a database number belongs in the URLs of -nodes"
+			return "to try once, write -wait 0; a database number belongs in the URLs of -nodes"
 		case "s":
 			return "for a read lock, write -shared"
 		}
 	}
 	switch name {
-	case "p", "a", "n", "u", "host", "port", "user", "pass", "password":
+	case "p", "a", "a...", "u", "host", "port", "user", "pass", "password":
 		if fs.Lookup("nodes") != nil {
 			return nodesAdvice
 		}
@@ -101,7 +102,7 @@ func foreignFlagAdvice(fs *flag.FlagSet, name string) string {
 // Word processors replace "-" and "--" with other dashes.
 var (
 	otherDash = regexp.MustCompile(`^[\x{2010}-\x{2015}\x{2212}]`)
-	flagLike  = regexp.MustCompile(`^[-\x{2010}-\x{2015}\x{2212}]+\pL`)
+	flagLike  = regexp.MustCompile(`(?:^|\s)[-\x{2010}-\x{2015}\x{2212}]+\pL`)
 )
 
 // explainDash adds a cause to err if one of args starts with a dash other than a hyphen.

@@ -27,6 +27,10 @@ func parseRun(args []string) (settings, error) {
 	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
 	cli.FileFlag(fs, &s.history, "history")
 	parsed, err := cli.ParseFlags(fs, args)
+	switch parsed.Stray {
+	case "drill", "compare", "doctor", "init", "locks", "free", "version", "help":
+		return s, cli.ArgError{Arg: parsed.Stray} // run is the default command, and its load was not asked for
+	}
 	s.warnings = parsed.Warnings
 	if err != nil {
 		return s, err
