@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"reflect"
+	"slices"
 )
 
 // bufferBody reads r's body and returns it with a copy of r from which it can be
@@ -62,6 +64,22 @@ func restoreBody(r *http.Request, buffered *bufferedBody) {
 	}
 	buffered.Reset(buffered.all)
 	r.Body = buffered
+}
+
+// restorePlainBody is like restoreBody, but leaves a replacement alone if the handler may
+// rely on its type.
+func restorePlainBody(r *http.Request, buffered *bufferedBody) {
+	if slices.Contains(plainBodyTypes, reflect.TypeOf(r.Body)) {
+		restoreBody(r, buffered)
+	}
+}
+
+// plainBodyTypes lists the common types of body that a handler cannot name.
+var plainBodyTypes = []reflect.Type{
+	reflect.TypeFor[*bufferedBody](),
+	reflect.TypeOf(http.MaxBytesReader(nil, nil, 0)),
+	reflect.TypeOf(io.NopCloser(nil)),
+	reflect.TypeOf(io.NopCloser(new(bytes.Reader))), // has WriteTo
 }
 
 var errBodyConsumed = errors.New("httpguard: request body already consumed")

@@ -31,7 +31,10 @@ type IdempotentConfig struct {
 	// Operation returns the name of the requested operation. Keys are scoped to
 	// this name, so the same key can be used independently for two operations.
 	// If nil, the name is the method and path, as in "POST /orders".
-	// The function may read r.Body; the handler still receives the whole body.
+	//
+	// The function may read r.Body, which is then rewound for the handler. If it
+	// replaces r.Body, the replacement should be unread. If it parses a multipart
+	// form, the handler must use that form.
 	//
 	// The name also labels [idempotency.Trace] events. If paths contain IDs,
 	// [http.Request.Pattern] is a better label.

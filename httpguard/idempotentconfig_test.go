@@ -1,6 +1,7 @@
 package httpguard_test
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net/http"
@@ -142,5 +143,27 @@ func TestOperationMayReadBody(t *testing.T) {
 	s.create = func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) }
 	if a := s.post(); a.body != `{"skuId":1}` {
 		t.Errorf("the handler read %q", a.body)
+	}
+}
+
+func TestOperationMayReplaceBody(t *testing.T) {
+	type ownBody struct{ io.ReadCloser }
+	for _, own := range []bool{false, true} {
+		s := newService(t, httpguard.IdempotentConfig{Operation: func(r *http.Request) string {
+			r.Body = http.MaxBytesReader(nil, r.Body, 100)
+			body, _ := io.ReadAll(r.Body)
+			if own {
+				r.Body = ownBody{io.NopCloser(bytes.NewReader(body))}
+			}
+			return "rpc"
+		}}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			if _, ok := r.Body.(ownBody); ok == own {
+				io.Copy(w, r.Body)
+			}
+		}
+		if a := s.post(); a.body != `{"skuId":1}` {
+			t.Errorf("own type %t: the handler read %q", own, a.body)
+		}
 	}
 }
