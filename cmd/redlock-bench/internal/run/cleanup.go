@@ -21,8 +21,8 @@ func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTim
 
 // overdueAfter returns the remaining TTL below which a lock has leaked at the end of a drill. It
 // returns zero after a fault within the last TTL, which may have kept a release from a node.
-func (s settings) overdueAfter(faults []reportAct) time.Duration {
-	if len(faults) == 0 || faults[len(faults)-1].DoneS > (s.length-s.ttl).Seconds() {
+func (s settings) overdueAfter(faults []reportAct, lengthS float64) time.Duration {
+	if len(faults) == 0 || faults[len(faults)-1].DoneS > lengthS-s.ttl.Seconds() {
 		return 0
 	}
 	return s.ttl / 4

@@ -35,6 +35,7 @@ func parseDrill(args []string) (settings, error) {
 		return s, err
 	}
 	given := parsed.Given
+	s.lengthGiven = given["d"]
 	if given["fault"] && given["preset"] {
 		return s, errors.New("flags -fault and -preset are mutually exclusive")
 	}
@@ -53,7 +54,7 @@ func parseDrill(args []string) (settings, error) {
 		s.schedule, err = nodes.Preset(*named, s.nodes.Count, s.quarantine())
 	}
 	if err == nil {
-		err = s.buildPlan(given["d"])
+		err = s.buildPlan()
 	}
 	if err != nil {
 		return s, fmt.Errorf("flag %s: %w", from, err)
@@ -66,8 +67,8 @@ func parseDrill(args []string) (settings, error) {
 var timedFault = regexp.MustCompile(`^[^/]+@\d`)
 
 // buildPlan parses and validates s.schedule and stores the result in s.plan.
-// Unless lengthGiven is set, it also derives s.length from the plan.
-func (s *settings) buildPlan(lengthGiven bool) (err error) {
+// Unless s.lengthGiven is set, it also derives s.length from the plan.
+func (s *settings) buildPlan() (err error) {
 	if s.plan, err = nodes.Schedule(s.schedule, s.nodes.Count); err != nil {
 		return err
 	}
@@ -83,12 +84,12 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 			return fmt.Errorf("%q: not supported with -nodes %s: want %s", a.Text, s.nodes.Kind, cli.OneOf(can))
 		case a.Fault == nodes.Wipe && s.durable:
 			return fmt.Errorf("%q: wipe deletes a node's data and cannot be combined with -durable", a.Text)
-		case lengthGiven && a.At >= s.length:
+		case s.lengthGiven && a.At >= s.length:
 			return fmt.Errorf("%q: time %v must be less than -d %v: schedule it earlier or increase -d", a.Text, a.At, s.length)
 		}
 		harm, restarts = harm || a.Fault != nodes.Heal, restarts || a.Fault.Restarts()
 	}
-	if !lengthGiven {
+	if !s.lengthGiven {
 		// Leave time to observe recovery from the last fault.
 		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
 		if restarts && s.quarantine() > 0 || s.strict && s.flushes() {
@@ -99,6 +100,25 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 		return err
 	}
 	return errors.New("schedule has no faults: add one, such as kill:2@3s")
+}
+
+// maxOvertime limits how much longer the load runs because the schedule is late.
+const maxOvertime = time.Minute
+
+// lengthAt returns the length of the load, given the acts that have finished by now.
+// Without -d, the time for recovery counts from the end of the last planned act, so
+// the result grows with now until that act has finished.
+func (s settings) lengthAt(now time.Duration, acts []nodes.Played) time.Duration {
+	if s.lengthGiven {
+		return s.length
+	}
+	last := len(s.plan) - 1
+	finished := now
+	if last < len(acts) {
+		finished = min(now, acts[last].Done)
+	}
+	late := max(0, finished-s.plan[last].At)
+	return s.length + min(late, maxOvertime)
 }
 
 // quarantine returns how long a restarted node is excluded from the quorum.
@@ -178,6 +198,7 @@ func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 // all nodes. It adds the results to r and the history to rec.
 func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *report, text io.Writer) error {
 	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines, fault: make([]nodes.Fault, len(on.URLs))}
+	t.timeLeft = func(now time.Duration) time.Duration { return s.lengthAt(now, t.acts) - now }
 	for _, l := range s.drillWorkloads(on.lockers) {
 		if s.fenced {
 			l.Store = rec.store
@@ -196,6 +217,8 @@ func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *r
 		p.HealAll(ctx)
 	}()
 	end := t.follow(ctx, s.length, acts, func() { stop(); close(calm) })
+	s.length = s.lengthAt(end, t.acts)
+	r.Settings.LengthS = s.length.Seconds()
 
 	for _, p := range t.phases {
 		summary, err := summarizePhase(p, 0, end)

@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
@@ -202,6 +203,60 @@ func TestDrillReportsSlowHeal(t *testing.T) {
 		if noted != test.wantNote || r.status(err, false) != cli.ExitOK {
 			t.Errorf("%s: error %v:\n%s", test.name, err, text)
 		}
+	}
+}
+
+// A slowServer has no valid address while it is paused, and takes delay to resume.
+type slowServer struct {
+	immuneServer
+	delay  time.Duration
+	resume string // address after Resume
+}
+
+func (s *slowServer) Pause(context.Context) error {
+	s.addr = "paused"
+	return nil
+}
+
+func (s *slowServer) Resume(context.Context) error {
+	time.Sleep(s.delay)
+	s.addr = s.resume
+	return nil
+}
+
+func TestDrillWaitsForSlowHeal(t *testing.T) {
+	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, test := range []struct {
+		args        string
+		delay, want time.Duration // in seconds
+		wantNote    bool
+	}{
+		{"-fault stop:1@3s,heal@6s", 9, 20, false},
+		{"-fault stop:1@3s,heal@6s -d 11s", 9, 11, true},
+		{"-fault stop:1@3s", 9, 8, false},
+		{"-fault stop:1@1s,heal@2s,stop:1@3s,heal@4s,stop:1@5s,heal@6s", 25, 71, true},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			d, text := testDrill(t, strings.Fields("-nodes spawn:1 -c 1 -hold 100ms "+test.args)...)
+			server := &slowServer{delay: test.delay * time.Second, resume: strings.TrimPrefix(c.URLs[0], "redis://")}
+			slow := &cluster.Cluster{URLs: c.URLs, Nodes: []*nodes.Node{{Server: server}}}
+			on := testbed{Cluster: slow, lockers: []peer.Locker{&peertest.FakeLocker{}}, quarantines: new(quarantineFeed)}
+			rec := newRecording(text)
+			defer rec.close()
+			r := d.report(make([]cluster.NodeState, 1), false)
+			if err := d.runDrill(t.Context(), on, rec, &r, text); err != nil || r.Faults[1].Error != "" {
+				t.Fatalf("%s: error %v:\n%s", test.args, err, text)
+			}
+			want := (test.want * time.Second).Seconds()
+			noted := strings.Contains(r.Check.Advice, "recovery not observed")
+			if r.Phases[0].Seconds != want || r.Settings.LengthS != want || noted != test.wantNote {
+				t.Errorf("%s: want %vs of load, got length_s %v and advice %q:\n%s", test.args, want, r.Settings.LengthS, r.Check.Advice, text)
+			}
+		})
 	}
 }
 
@@ -453,7 +508,7 @@ func TestParseDrillAcceptsValidFlags(t *testing.T) {
 		{"-nodes compose", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindCompose, Count: 5} }},
 		{"-nodes compose:mine", func(s *settings) { s.nodes = cli.NodeSet{Kind: cli.KindCompose, Count: 5, Project: "mine"} }},
 		{"-c 2 -lockers 1 -keys 1", func(s *settings) { s.workers, s.lockers, s.keys = 2, 1, 1 }},
-		{"-d 2001ms", func(s *settings) { s.length = 2001 * time.Millisecond }},
+		{"-d 2001ms", func(s *settings) { s.length, s.lengthGiven = 2001*time.Millisecond, true }},
 		{"-fenced", func(s *settings) { s.fenced, s.length = true, 10*time.Second }},
 		{"-durable", func(s *settings) { s.durable, s.length = true, 7*time.Second }},
 		{"-ttl 4s -node-timeout 1s", func(s *settings) {

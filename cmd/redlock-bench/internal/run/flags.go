@@ -46,6 +46,7 @@ type settings struct {
 	nodeTimeout time.Duration // 0 means the library's default
 	schedule    string        // value of -fault, or the expanded preset
 	plan        []nodes.Act   // parsed schedule with target nodes chosen
+	lengthGiven bool          // -d was set, so slow faults do not prolong the load
 }
 
 // define registers the flags that run and drill share, using the numeric fields

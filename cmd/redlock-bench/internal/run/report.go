@@ -39,8 +39,9 @@ type reportSettings struct {
 	Schedule      string    `json:"schedule,omitempty"`
 	Workers       int       `json:"workers"`
 	Lockers       int       `json:"lockers"`
-	PhaseS        float64   `json:"phase_s,omitempty"` // run only; omitted with -n
-	LengthS       float64   `json:"length_s,omitempty"`
+	PhaseS        float64   `json:"phase_s,omitempty"`  // run only; omitted with -n
+	LengthS       float64   `json:"length_s,omitempty"` // drill only; includes the overtime once the load has ended
+	LengthGiven   bool      `json:"-"`
 	Cycles        int       `json:"cycles,omitempty"`
 	TTLMS         float64   `json:"ttl_ms"`
 	QuarantineS   float64   `json:"quarantine_s"`              // quarantine period after a node restarts
@@ -149,7 +150,7 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
 		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
 		Strict: s.strict, Fair: s.fair, Proxied: s.proxied(), Rate: s.rate, AllowUnidentified: s.allowUnidentified,
-		BestEffort: s.bestEffort,
+		BestEffort: s.bestEffort, LengthGiven: s.lengthGiven,
 	}}
 	switch {
 	case s.isDrill():

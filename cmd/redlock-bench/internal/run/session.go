@@ -77,7 +77,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	// Clean up even after an error or an interrupt.
 	after := context.WithoutCancel(ctx)
 	if s.isDrill() && err == nil {
-		s.awaitCleanup(ctx, on, reconnectTime, s.overdueAfter(r.Faults))
+		s.awaitCleanup(ctx, on, reconnectTime, s.overdueAfter(r.Faults, r.Settings.LengthS))
 	} else if err == nil {
 		s.awaitCleanup(ctx, on, s.cleanupTime(), s.ttl-s.hold-s.cleanupTime())
 	}

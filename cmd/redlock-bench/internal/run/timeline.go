@@ -26,6 +26,8 @@ type timeline struct {
 	last      time.Duration // start of the current interval
 	watch     *outageWatch  // ends a phase of -n cycles; nil without -n
 
+	timeLeft func(now time.Duration) time.Duration // if not nil, can prolong the load
+
 	feed        *quarantineFeed
 	quarantines []reportQuarantine
 }
@@ -44,7 +46,8 @@ type interval struct {
 
 // follow collects cycles and prints progress until length has elapsed, t.phases[0]
 // finishes, the recording fails, t.watch gives up, or ctx is canceled. If t.phases[0] runs
-// a fixed number of cycles, length is ignored.
+// a fixed number of cycles, length is ignored. Otherwise the load continues beyond length
+// while t.timeLeft is positive.
 //
 // follow then stops the pools and calls onStop. If acts is not nil, follow
 // keeps receiving fault events from that channel until it is closed. The result
@@ -76,6 +79,13 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		case <-interrupted:
 		case <-done:
 		case <-last:
+			if t.timeLeft == nil {
+				break
+			}
+			if left := t.timeLeft(time.Since(t.epoch)); left > 0 {
+				last = time.After(left)
+				continue
+			}
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
 		load.Parallel(len(t.phases), func(i int) error { t.phases[i].Stop(load.StopTimeout); return nil })
