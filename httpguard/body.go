@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"reflect"
-	"slices"
 )
 
 // bufferBody reads r's body and returns it with a copy of r from which it can be
@@ -66,21 +65,15 @@ func restoreBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// restorePlainBody is like restoreBody, but leaves a replacement alone if the handler may
-// rely on its type.
+// restorePlainBody is like restoreBody, but leaves any replacement other than a size limit
+// alone. The handler may rely on its type, and it may be empty on purpose.
 func restorePlainBody(r *http.Request, buffered *bufferedBody) {
-	if slices.Contains(plainBodyTypes, reflect.TypeOf(r.Body)) {
+	if r.Body == buffered || reflect.TypeOf(r.Body) == limitedBodyType {
 		restoreBody(r, buffered)
 	}
 }
 
-// plainBodyTypes lists the common types of body that a handler cannot name.
-var plainBodyTypes = []reflect.Type{
-	reflect.TypeFor[*bufferedBody](),
-	reflect.TypeOf(http.MaxBytesReader(nil, nil, 0)),
-	reflect.TypeOf(io.NopCloser(nil)),
-	reflect.TypeOf(io.NopCloser(new(bytes.Reader))), // has WriteTo
-}
+var limitedBodyType = reflect.TypeOf(http.MaxBytesReader(nil, nil, 0))
 
 var errBodyConsumed = errors.New("httpguard: request body already consumed")
 

@@ -1,7 +1,7 @@
 package httpguard_test
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -148,22 +148,25 @@ func TestOperationMayReadBody(t *testing.T) {
 
 func TestOperationMayReplaceBody(t *testing.T) {
 	type ownBody struct{ io.ReadCloser }
-	for _, own := range []bool{false, true} {
+	for want, replacement := range map[string]io.ReadCloser{
+		`{"skuId":1}`: nil,
+		"":            io.NopCloser(strings.NewReader("")),
+		"own":         ownBody{io.NopCloser(strings.NewReader("own"))},
+	} {
 		s := newService(t, httpguard.IdempotentConfig{Operation: func(r *http.Request) string {
 			r.Body = http.MaxBytesReader(nil, r.Body, 100)
-			body, _ := io.ReadAll(r.Body)
-			if own {
-				r.Body = ownBody{io.NopCloser(bytes.NewReader(body))}
-			}
+			io.ReadAll(r.Body)
+			r.Body = cmp.Or(replacement, r.Body)
 			return "rpc"
 		}}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
-			if _, ok := r.Body.(ownBody); ok == own {
-				io.Copy(w, r.Body)
+			if replacement != nil && r.Body != replacement {
+				t.Errorf("the handler got a %T, want a %T", r.Body, replacement)
 			}
+			io.Copy(w, r.Body)
 		}
-		if a := s.post(); a.body != `{"skuId":1}` {
-			t.Errorf("own type %t: the handler read %q", own, a.body)
+		if a := s.post(); a.body != want {
+			t.Errorf("the handler read %q, want %q", a.body, want)
 		}
 	}
 }
