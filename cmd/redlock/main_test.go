@@ -57,6 +57,7 @@ func TestCommands(t *testing.T) {
 		{"exec job -v -h=hunter2 -- ./missing", 2, "belong in -nodes"},
 		{"doctor -h hunter2", 2, "belong in -nodes"},
 		{"-h hunter2 doctor", 2, "belong in -nodes"},
+		{"exec -h host job -- ./missing", 2, "list all nodes"},
 		{"-h exec", 0, "Usage: redlock COMMAND"},
 		{"doctor -h -strict", 0, "Usage: redlock doctor"},
 		{"doctor --help host", 0, "Usage: redlock doctor"},

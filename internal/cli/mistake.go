@@ -9,8 +9,10 @@ import (
 	"strings"
 )
 
-// nodesAdvice answers the flags with which redis-cli describes a server.
-const nodesAdvice = "the host, port, password and database belong in -nodes, as in -nodes redis://:PASSWORD@HOST:PORT/0"
+// nodesAdvice answers the flags with which redis-cli describes a server. It asks for all nodes,
+// because a lock on one of several excludes no other client.
+const nodesAdvice = "the host, port, password and database belong in -nodes, as in -nodes redis://:PASSWORD@HOST:PORT/0; " +
+	"list all nodes, separated by commas"
 
 // A helpWordError is a request for help by -h, followed by a word. Unless the word is a help
 // topic, it is probably a host, as for redis-cli. The message omits it, because it may
