@@ -111,7 +111,8 @@ func (w *world) checkSecondHolder(d *dice) {
 	p, first, second := &w.plan, workers[0], workers[1]
 	cl := claim{key: "flushed", shared: p.isFair(first.place) && d.chance(0.3)}
 	var earlier, later *hold
-	if w.call(func() { earlier = first.mustAcquire(cl) }); earlier == nil {
+	w.call(func() { earlier = first.mustAcquire(cl) })
+	if earlier == nil {
 		return
 	}
 	w.pass(w.arrivalGap()) // let all nodes get the key
@@ -140,7 +141,8 @@ func (w *world) checkSecondHolder(d *dice) {
 	}
 	w.locked(reconnect)
 	w.call(func() {
-		if first.release(earlier); later != nil {
+		first.release(earlier)
+		if later != nil {
 			second.release(later)
 		}
 	})

@@ -27,7 +27,8 @@ func drawBestEffort(seed uint64) Plan {
 	if !p.Mixed && !p.Callers {
 		p.Fair = d.chance(0.3)
 	}
-	if p.Unidentified = 0; d.chance(0.15) {
+	p.Unidentified = 0
+	if d.chance(0.15) {
 		p.Unidentified = 1 + d.below(p.Nodes)
 	}
 	if p.Keeping {

@@ -15,7 +15,8 @@ func (c *worker) runTicks(d *dice) {
 	period := w.plan.beat() * 3 / 4
 	for tick := range w.plan.Acts {
 		at := time.Duration(tick)*period + period/8
-		if c.sleepUntil(at); c.done() {
+		c.sleepUntil(at)
+		if c.done() {
 			return
 		}
 		if shared := w.dice.on(forCallers, uint64(tick)); shared.chance(0.4) {
@@ -167,13 +168,16 @@ func (c *client) beginCall() (end func()) {
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if c.calls--; c.calls > 0 {
+		c.calls--
+		if c.calls > 0 {
 			return
 		}
-		if c.denied = false; c.closing {
+		c.denied = false
+		if c.closing {
 			w.workers++
 			w.after(1, c.rank(rankFault), false, func() {
-				if w.workers--; !c.gone {
+				w.workers--
+				if !c.gone {
 					c.crash()
 					c.replace()
 				}

@@ -65,7 +65,8 @@ func (w *world) checkArrivalOrder(d *dice, workers []*worker) {
 	}
 	holds := make([]*hold, len(claims)) // in order of arrival
 	serve := func(c *worker, i int, span time.Duration) {
-		if holds[i] = c.mustAcquire(claims[i]); holds[i] != nil {
+		holds[i] = c.mustAcquire(claims[i])
+		if holds[i] != nil {
 			c.sleep(span)
 			if err := holds[i].lease.Extend(context.Background(), w.plan.TTL); err != nil {
 				c.violates("extend failed on healthy nodes: %v", err)
@@ -106,7 +107,8 @@ func (w *world) checkAllSlotsUsable(workers []*worker) {
 	w.runOn(workers, func(c *worker) {
 		c.sleep(time.Duration(1+c.place) * time.Microsecond)
 		h := c.mustAcquire(cl)
-		if returned.Add(1); h == nil {
+		returned.Add(1)
+		if h == nil {
 			return
 		}
 		for c.sleep(w.arrivalGap()); int(returned.Load()) < min(cl.slots, len(workers)); {

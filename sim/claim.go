@@ -69,7 +69,8 @@ func (c *worker) registerClaim(lease *redlock.Lease, cl claim, began, timeout ti
 	w := c.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if h.from = w.now; !c.gone {
+	h.from = w.now
+	if !c.gone {
 		w.judge.granted(h)
 	}
 	return h

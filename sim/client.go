@@ -112,7 +112,8 @@ func (c *client) open() {
 	cfg := w.plan.config(c.place)
 	cfg.Clock = c.clock
 	cfg.Trace = c.hooks()
-	if cfg.Backoff = w.plan.Backoff; cfg.Backoff == nil {
+	cfg.Backoff = w.plan.Backoff
+	if cfg.Backoff == nil {
 		// Calls that fail at the same instant get the same delay, because the
 		// Go scheduler decides which of them calls Backoff first.
 		cfg.Backoff = func(n int) time.Duration {

@@ -39,7 +39,8 @@ func (c *client) halt(suspend bool) {
 func (c *client) unpause(suspend bool) {
 	w := c.world
 	if suspend {
-		if c.suspended--; c.suspended == 0 {
+		c.suspended--
+		if c.suspended == 0 {
 			c.clock.SetRate(c.clock.rate)
 			c.applySuspend()
 		}

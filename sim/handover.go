@@ -71,7 +71,8 @@ func (w *world) newestJob() *job {
 
 // finishJob works under h, and then releases it, hands it over again or lets it expire.
 func (c *worker) finishJob(d *dice, h *hold) {
-	if c.pause(d); d.chance(0.2) {
+	c.pause(d)
+	if d.chance(0.2) {
 		return
 	}
 	if d.chance(0.7) {

@@ -8,7 +8,8 @@ var kinds = map[string]kind{
 	"stop": {target: aNode, often: 2, draw: silence, begin: onNode(func(n *node, _ Fault) func() {
 		n.stopped++
 		return func() {
-			if n.stopped--; n.stopped == 0 {
+			n.stopped--
+			if n.stopped == 0 {
 				n.resume()
 			}
 		}

@@ -105,7 +105,8 @@ func (w *world) checkWinner(workers []*worker, keys []string, sameSets bool, try
 		defer finished.Add(1)
 		c.sleepUntil(0)
 		losers.Add(1)
-		if await(c, &losers); winners.Load() == 0 {
+		await(c, &losers)
+		if winners.Load() == 0 {
 			return
 		}
 		if !errors.Is(err, redlock.ErrHeld) {

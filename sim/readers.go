@@ -50,7 +50,8 @@ func (d data) eachEntry(name string, v nodetest.Value, yield func(entry) bool) b
 func (d data) entry(name string, token redlock.Token) (found entry, there bool) {
 	if v, exists := d.Keys[name]; exists {
 		d.eachEntry(name, v, func(e entry) bool {
-			if there = e.token == token; there {
+			there = e.token == token
+			if there {
 				found = e
 			}
 			return !there

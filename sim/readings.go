@@ -95,14 +95,16 @@ func (o *observer) mayCountAge(r *reading) bool {
 // finishHandshake accepts the pending reading, if any.
 func (o *observer) finishHandshake() {
 	r := o.pending
-	if o.pending = (reading{}); !r.taken {
+	o.pending = (reading{})
+	if !r.taken {
 		return
 	}
 	// The client relates the marker's age to the node's time by the two replies of a handshake.
 	defer func() { o.hidden = max(0, r.helloWall()-r.wall) }()
 	covered := r.at
 	if o.first.taken {
-		if o.compare(&r); !o.alarmed {
+		o.compare(&r)
+		if !o.alarmed {
 			return
 		}
 		if o.mayCountAge(&r) { // the quarantine may run from the writing of the marker
@@ -164,7 +166,8 @@ func (j *judge) observeReply(r *request) {
 	}
 	// A step affects the keys that are set within MaxTTL, and a resent acquire can
 	// find such a key for up to another MaxTTL.
-	if o.compare(read); o.alarmed || read.leapt < o.covered || read.at > read.leapt+2*j.world.plan.MaxTTL {
+	o.compare(read)
+	if o.alarmed || read.leapt < o.covered || read.at > read.leapt+2*j.world.plan.MaxTTL {
 		return
 	}
 	for i := range r.ops {

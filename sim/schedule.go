@@ -41,7 +41,8 @@ func (c *worker) runSchedule(d *dice) {
 	hold := p.schedule.hold()
 	late := pick(d, 0, d.between(0, 4*p.Far), d.between(0, hold*9/10))
 	for tick := range p.Acts {
-		if c.sleepUntil(2*hold*time.Duration(tick) + late); c.done() {
+		c.sleepUntil(2*hold*time.Duration(tick) + late)
+		if c.done() {
 			return
 		}
 		c.callJob(d.about(hold/4, min(20*hold, 2*hold+p.quarantine())), func() error {
@@ -62,7 +63,8 @@ func (c *worker) callJob(patience time.Duration, work func() error) error {
 			return err
 		}
 		failed := w.clockNow()
-		if c.sleep(hold / 4); w.clockNow()-failed > hold*9/10 {
+		c.sleep(hold / 4)
+		if w.clockNow()-failed > hold*9/10 {
 			begun = w.clockNow() // the process was paused for so long that this is a new call
 		}
 		w.locked(func() { w.count("job retried") })
@@ -109,7 +111,8 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
 		run.until = w.earliestHoldEnd(finished)
 	case errors.Is(err, jobs.ErrSkipped):
-		if w.count("job skipped"); s.ensure > 0 && !slices.ContainsFunc(w.runs, func(r *jobRun) bool { return r.succeeded }) {
+		w.count("job skipped")
+		if s.ensure > 0 && !slices.ContainsFunc(w.runs, func(r *jobRun) bool { return r.succeeded }) {
 			w.violates("the job went missing: %s skipped it, but no run has succeeded", c.name)
 		}
 	}
@@ -186,7 +189,8 @@ func (w *world) checkSchedule(d *dice) {
 					successes++
 					return nil
 				}
-				if w.count(mishap); mishap == "job crashed" {
+				w.count(mishap)
+				if mishap == "job crashed" {
 					c.crash()
 				}
 				mishap = ""

@@ -24,7 +24,8 @@ func drawJobs(seed uint64) Plan {
 	*pick(&d, &p.schedule.once, &p.schedule.once, &p.schedule.ensure) = max(hold, 100*time.Millisecond)
 	p.schedule.notice = pick(&d, 0, d.between(p.TTL/10, p.TTL/2))
 	p.Think, p.Length = 2*hold, 2*hold*time.Duration(p.Acts)
-	if p.Faults = drawFaults(&p); d.chance(0.4) {
+	p.Faults = drawFaults(&p)
+	if d.chance(0.4) {
 		p.makeStrict(&d)
 	}
 	for range d.below(3) { // a host is cut off just as a tick begins

@@ -222,7 +222,8 @@ func (p *Plan) readStep(at time.Duration, words []string) (err error) {
 	if s.Client, err = numbered(words[0], p.Clients); err != nil {
 		return err
 	}
-	if s.For = 10 * time.Second; len(words) > 3 {
+	s.For = 10 * time.Second
+	if len(words) > 3 {
 		if s.For, err = time.ParseDuration(words[3]); err != nil {
 			return err
 		}

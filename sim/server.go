@@ -214,7 +214,8 @@ func (n *node) end(silent bool) {
 // it down. The caller sets forgotten if data was lost.
 func (n *node) begin(forgotten bool) {
 	n.forgets = n.forgets || forgotten
-	if n.downs--; n.downs > 0 {
+	n.downs--
+	if n.downs > 0 {
 		return
 	}
 	n.up, n.silent = true, false

@@ -118,7 +118,8 @@ func closeStep(c *worker, s Step, _ *hold) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.after(time.Microsecond, c.rank(rankFault), false, func() { // let interrupted steps report first
-			if w.workers--; !c.gone {
+			w.workers--
+			if !c.gone {
 				w.narrate("%s: closed: %v", c.name, err)
 				c.crash()
 			}

@@ -28,7 +28,8 @@ func (j *judge) scheduleWrites(h *hold) {
 			w.count("stale write")
 			return
 		}
-		if visits--; visits > 0 {
+		visits--
+		if visits > 0 {
 			plan()
 		}
 	}

@@ -188,7 +188,8 @@ func (w *world) watchFreeKey() {
 
 // endHold records that a call is about to release its leases.
 func (w *world) endHold() {
-	if w.turns.holders--; w.turns.holders == 0 {
+	w.turns.holders--
+	if w.turns.holders == 0 {
 		w.watchFreeKey()
 	}
 }
@@ -197,14 +198,16 @@ func (w *world) endHold() {
 func (w *world) beginHold(c *client) {
 	t, p := w.turns, &w.plan
 	mine := &t.of[c.place]
-	if t.holders++; t.holders == 1 && w.now > t.steady {
+	t.holders++
+	if t.holders == 1 && w.now > t.steady {
 		t.idle += w.now - t.freed
 	}
 	w.agenda.drop(&t.stalled)
 	if mine.began != 0 && w.now < mine.began+p.progress.hold || t.ctx.Err() != nil {
 		return
 	}
-	if mine.began = w.now; w.now <= t.steady {
+	mine.began = w.now
+	if w.now <= t.steady {
 		return
 	}
 	mine.n++
@@ -272,7 +275,8 @@ func (c *worker) tryFreeKey(d *dice) {
 	for tries := 0; tries < p.Acts; {
 		c.sleep(d.between(0, p.progress.lag))
 		began, steady := w.clockNow(), false
-		if w.locked(func() { steady = w.turns.steady != 0 && began > w.turns.steady }); !steady {
+		w.locked(func() { steady = w.turns.steady != 0 && began > w.turns.steady })
+		if !steady {
 			continue
 		}
 		tries++
@@ -286,7 +290,8 @@ func (c *worker) tryFreeKey(d *dice) {
 		c.release(h)
 	}
 	w.locked(func() {
-		if w.count("slow client checked"); 10*len(failures) > p.Acts {
+		w.count("slow client checked")
+		if 10*len(failures) > p.Acts {
 			w.failProgress("a slow client kept a free key from %s in %d of %d tries: %v", c.name, len(failures), p.Acts, failures[0])
 		}
 	})

@@ -39,7 +39,8 @@ func (k Keys) Marker(key string, now time.Time) node.Marker {
 // SwapMarker executes [node.MarkerConn.SwapMarker] at the wall-clock time now.
 func (k Keys) SwapMarker(key, old string, next node.Marker, now time.Time) node.Marker {
 	if v, _ := k.Find(key, now); next.Value != "" && v.Text == old && !v.List {
-		if v.Text = next.Value; next.TTL != 0 {
+		v.Text = next.Value
+		if next.TTL != 0 {
 			v.Until = now.UnixMilli() + next.TTL
 		}
 		k[key] = v

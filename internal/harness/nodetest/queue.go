@@ -207,7 +207,8 @@ func (q *queue) enter(op *node.Op) (ticket int64, ahead int32) {
 		q.dropDead(op)
 		q.advance()
 	}
-	if ahead = q.ahead(op); ahead == 0 { // waiters may have been dropped
+	ahead = q.ahead(op)
+	if ahead == 0 { // waiters may have been dropped
 		q.keys.cancelReservation(q.key, q.now)
 	}
 	q.store()

@@ -63,7 +63,8 @@ func (n *Node) publish(channel, id string) (received bool) {
 		if c.channel != channel || c.hasEnded() {
 			continue
 		}
-		if received = true; c.way.shut {
+		received = true
+		if c.way.shut {
 			continue
 		}
 		select {
