@@ -85,7 +85,8 @@ func parts(number string) (sign, digits string, exponent int64) {
 	}
 	number, e, _ := strings.Cut(number, "e")
 	whole, fraction, _ := strings.Cut(number, ".")
-	if digits = strings.TrimLeft(whole+fraction, "0"); digits == "" {
+	digits = strings.TrimLeft(whole+fraction, "0")
+	if digits == "" {
 		return sign, "0", 0
 	}
 	exponent, _ = strconv.ParseInt(e, 10, 64)

@@ -99,7 +99,8 @@ func newComposer() func([]byte) []byte {
 	return func(text []byte) []byte {
 		for buf = buf[:0]; ; buf = append(buf, "é"...) {
 			before, after, found := bytes.Cut(text, []byte("e\u0301"))
-			if buf, text = append(buf, before...), after; !found {
+			buf, text = append(buf, before...), after
+			if !found {
 				return buf
 			}
 		}

@@ -59,7 +59,8 @@ func (r *reader) compareNames(x, y nameRef) int {
 		for a[i] == b[i] && a[i] != '"' && a[i] != '\\' {
 			i++
 		}
-		switch a, b = a[i:], b[i:]; {
+		a, b = a[i:], b[i:]
+		switch {
 		case a[0] == '"' && b[0] == '"':
 			return 0
 		case a[0] == '"':

@@ -72,7 +72,8 @@ func TestConsumedBodyIsRejected(t *testing.T) {
 		}},
 	} {
 		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-		if wantProblem(t, record(reading(s.handler, c.read), c.request), http.StatusInternalServerError, "misconfigured"); s.runs.Load() != 0 {
+		wantProblem(t, record(reading(s.handler, c.read), c.request), http.StatusInternalServerError, "misconfigured")
+		if s.runs.Load() != 0 {
 			t.Errorf("%s: the handler ran", name)
 		}
 	}

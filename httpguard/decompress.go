@@ -33,7 +33,8 @@ func (n *normalization) decompress(encoding string, body []byte) ([]byte, decomp
 	limit := max(1<<20, 16*int64(len(body)))
 	var codings []string
 	for coding := range strings.SplitSeq(encoding, ",") {
-		switch coding = strings.ToLower(strings.TrimSpace(coding)); coding {
+		coding = strings.ToLower(strings.TrimSpace(coding))
+		switch coding {
 		case "identity", "", "utf-8", "utf8", "us-ascii", "iso-8859-1":
 		default:
 			codings = append(codings, coding)

@@ -233,7 +233,8 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 						goOn()
 					}
 					time.Sleep(200 * time.Millisecond)
-					if postWithin(h, time.Second); decision != httpguard.Admitted {
+					postWithin(h, time.Second)
+					if decision != httpguard.Admitted {
 						t.Errorf("after the hang: %v: %v", decision, cause)
 					}
 				})

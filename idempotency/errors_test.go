@@ -57,7 +57,8 @@ func TestNoEffectDoesNotApplyToOuterExecution(t *testing.T) {
 	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, idempotency.ErrUnknown) || ordered.runs() != 1 {
 		t.Errorf("got %d orders and %v, want 1 and ErrUnknown", ordered.runs(), err)
 	}
-	if payments.Do(t.Context(), asked, paid.failing(expired)); paid.runs() != 2 {
+	payments.Do(t.Context(), asked, paid.failing(expired))
+	if paid.runs() != 2 {
 		t.Errorf("got %d payment attempts, want 2", paid.runs())
 	}
 }

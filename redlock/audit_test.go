@@ -210,7 +210,8 @@ func TestAuditDoesNotWaitForBlockedDialer(t *testing.T) {
 		o := respOptions(servers[2], 2)
 		dials, dial, stuck := 0, o.Dialer, make(chan struct{})
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if dials++; dials > 1 { // the first dial is the lane's
+			dials++
+			if dials > 1 { // the first dial is the lane's
 				<-stuck
 			}
 			return dial(ctx, network, addr)
@@ -1029,7 +1030,8 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 			} else {
 				t.Log(text)
 			}
-			if s.options = right; test.remedy == "TLSConfig.Certificates" {
+			s.options = right
+			if test.remedy == "TLSConfig.Certificates" {
 				return // the test has no client certificate to apply the remedy with
 			}
 			r = mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))

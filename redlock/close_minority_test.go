@@ -290,7 +290,8 @@ func TestCloseReportsOnlyKeysThatMayBlock(t *testing.T) {
 			acquire(t, l, "held")
 			synctest.Wait()
 			mem[0].Stop()
-			if released.Release(t.Context()); blocking {
+			released.Release(t.Context())
+			if blocking {
 				mem[1].Stop()
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), l.nodeTimeout/2)

@@ -428,7 +428,8 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if runtime.GC(); claim.Value() != nil {
+		runtime.GC()
+		if claim.Value() != nil {
 			t.Error("the released lease's claim is still reachable")
 		}
 	})

@@ -186,7 +186,8 @@ func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 		t.Errorf("test setup: too few faults: %v", total)
 	}
 	control := runPausedServerCycles(t, cycles, true)
-	if t.Logf("control: %v", control); control.phantoms == 0 {
+	t.Logf("control: %v", control)
+	if control.phantoms == 0 {
 		t.Error("test setup: the control run without CLIENT KILL produced no phantoms")
 	}
 }

@@ -198,7 +198,8 @@ func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 				err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error {
 					test.then(mem, clk)
 					<-ctx.Done()
-					if cause = context.Cause(ctx); context.Cause(lease.Context()).Error() != cause.Error() {
+					cause = context.Cause(ctx)
+					if context.Cause(lease.Context()).Error() != cause.Error() {
 						t.Errorf("function's context has cause %v, but Lease.Context has %v", cause, context.Cause(lease.Context()))
 					}
 					return nil

@@ -28,7 +28,8 @@ func (s *fairSet) enqueueMortal(listens func(i int) bool) (kill func()) {
 			}
 			waiter := &node.Waiter{ID: name + ".1", Name: name, Ticket: int64(i + 1), Fixed: true, Listens: listens(i)}
 			conn.Send(s.Context(), []*Op{{Kind: OpAcquire, Key: "k", Token: newToken(), TTL: time.Millisecond, Fair: true, Waiter: waiter}})
-			if conns = append(conns, conn); waiter.Listens {
+			conns = append(conns, conn)
+			if waiter.Listens {
 				conn.(node.FairConn).Subscribe(s.Context(), name)
 			}
 		}

@@ -284,13 +284,15 @@ func (s *fairSet) contend(workers []*Locker, total int, margin time.Duration) co
 			for ctx.Err() == nil {
 				asked := time.Now()
 				lease, err := l.Acquire(ctx, "k")
-				if countLater(asked); err != nil {
+				countLater(asked)
+				if err != nil {
 					return
 				}
 				serve(i, asked)
 				time.Sleep(fairHold)
 				mu.Lock()
-				switch freed = time.Now(); len(calls) {
+				freed = time.Now()
+				switch len(calls) {
 				case len(workers):
 					begun = freed
 				case total:
@@ -471,7 +473,8 @@ func TestFairStarvesOtherClientsOnlyWhileKeyHasWaiters(t *testing.T) {
 		time.AfterFunc(10*time.Millisecond, func() { s.release(lease) })
 		s.contend(workers, 60, fairHold)
 		ended := time.Now().Add(-2 * fairRTT)
-		if s.wantServed(old, 300*time.Millisecond); old.at.Before(ended) {
+		s.wantServed(old, 300*time.Millisecond)
+		if old.at.Before(ended) {
 			s.Errorf("client without Fair was served %v before the queue was empty", ended.Sub(old.at))
 		}
 	})
@@ -753,7 +756,8 @@ func TestFairWaiterLeavesQueues(t *testing.T) {
 		default:
 			first.cancel()
 		}
-		if <-first.done; !errors.Is(first.err, want) || want != nil && !errors.Is(first.err, ErrHeld) {
+		<-first.done
+		if !errors.Is(first.err, want) || want != nil && !errors.Is(first.err, ErrHeld) {
 			s.Errorf("got %v, want %v and ErrHeld", first.err, want)
 		}
 		time.Sleep(3 * fairRTT)
@@ -784,12 +788,14 @@ func TestFairInterruptionLeavesNothing(t *testing.T) {
 						lease.Release(ctx)
 					}
 				})
-				if time.Sleep(at); closes {
+				time.Sleep(at)
+				if closes {
 					mustCloseLocker(s, l)
 				}
 				cancel()
 				wg.Wait()
-				if s.wantKeys(); s.Failed() {
+				s.wantKeys()
+				if s.Failed() {
 					s.Fatalf("%s was interrupted after %v", kind, at)
 				}
 				mustCloseLocker(s, l)
@@ -855,11 +861,13 @@ func TestFairCombinesWithOtherSettings(t *testing.T) {
 			s.Errorf("got fence %v after %v, and %v remaining", lease.Fence(), first.Fence(), lease.Remaining())
 		}
 		s.release(lease)
-		if lease = s.wantServed(unfenced, 4*fairRTT); lease.Fence() != 0 {
+		lease = s.wantServed(unfenced, 4*fairRTT)
+		if lease.Fence() != 0 {
 			s.Errorf("WithoutFencing: got fence %v", lease.Fence())
 		}
 		s.release(lease)
-		if lease = s.wantServed(last, 4*fairRTT); lease.Fence() <= second.lease.Fence() {
+		lease = s.wantServed(last, 4*fairRTT)
+		if lease.Fence() <= second.lease.Fence() {
 			s.Errorf("got fence %v after %v", lease.Fence(), second.lease.Fence())
 		}
 	})

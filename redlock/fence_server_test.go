@@ -202,7 +202,8 @@ func newFenceTeam(t *testing.T, w fenceScenario, number uint64) *fenceTeam {
 		cfg.Backoff = func(int) time.Duration { return 5 * time.Millisecond }
 		late := clock.NewSkewed(1)
 		late.Step(time.Since(late.Now().Wall()) - w.late)
-		if cfg.Clock = clock.Clock(late); i == 0 {
+		cfg.Clock = clock.Clock(late)
+		if i == 0 {
 			cfg.Clock = clock.System{}
 		}
 		c.Locker = newServerLocker(t, nodes, cfg)
@@ -419,7 +420,8 @@ func TestFencedAndUnfencedLeasesShareNodes(t *testing.T) {
 	copies := map[string]int{}
 	for _, s := range servers {
 		for _, key := range s.keys(t) {
-			if copies[key]++; !slices.Contains(counters, key) {
+			copies[key]++
+			if !slices.Contains(counters, key) {
 				t.Errorf("%s has the key %q, want only the counters of the fenced keys", s.Addr(), key)
 			}
 		}

@@ -834,7 +834,8 @@ func TestFencingTokenIgnoresQuarantinedCounter(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		last := fenceCounterOn(mem[2], "k")
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond }) // n3 is now part of the quorum
-		if lease = acquire(t, l, "k"); lease.Fence() != last+1 {
+		lease = acquire(t, l, "k")
+		if lease.Fence() != last+1 {
 			t.Errorf("after the quarantine: fencing token is %+d from n3's counter, want +1", lease.Fence()-last)
 		}
 		time.Sleep(time.Second)

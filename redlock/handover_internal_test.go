@@ -282,7 +282,8 @@ func TestResentAcquireDoesNotReviveToken(t *testing.T) {
 				resume := mem[2].Stop()
 				_, err := lease.HandOver()
 				resume()
-				if time.Sleep(time.Second); !errors.Is(err, ErrLost) || holders(mem, "k") != "- - -" {
+				time.Sleep(time.Second)
+				if !errors.Is(err, ErrLost) || holders(mem, "k") != "- - -" {
 					t.Errorf("HandOver returned %v, and the nodes hold %s", err, holders(mem, "k"))
 				}
 				return

@@ -132,7 +132,8 @@ func TestMaxWaitNamesTheOutage(t *testing.T) {
 					}
 					const limit = 200 * time.Millisecond
 					l := newLocker(t, nodes, Config{Fair: true}).WithMaxWait(limit)
-					if synctest.Wait(); fault.after != nil {
+					synctest.Wait()
+					if fault.after != nil {
 						fault.after(mem[0])
 					}
 					wantGaveUp(t, limit, ErrNoQuorum, func() error { return do(t.Context(), l, noWork) }, "gave up after 200ms", fault.want)

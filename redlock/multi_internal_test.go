@@ -97,7 +97,8 @@ func TestDoAllCostIsLinear(t *testing.T) {
 			}
 			return nil
 		})
-		if t.Log(acquired, "acquisitions"); err != nil || acquired > 2*len(keys) {
+		t.Log(acquired, "acquisitions")
+		if err != nil || acquired > 2*len(keys) {
 			t.Errorf("cost is not linear: %d acquisitions for %d keys, error %v", acquired, len(keys), err)
 		}
 	})

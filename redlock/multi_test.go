@@ -126,7 +126,8 @@ func TestDoAllWithOverlappingKeysDoesNotDeadlock(t *testing.T) {
 									mu.Lock()
 									defer mu.Unlock()
 									for _, key := range set {
-										if holders[key] += by; holders[key] > 1 {
+										holders[key] += by
+										if holders[key] > 1 {
 											t.Errorf("seed %d: key %s has two holders", seed, key)
 										}
 									}

@@ -21,7 +21,8 @@ func TestSharedGroupLeavesQueuesIfLastReaderFails(t *testing.T) {
 		lease = s.wantServed(first, 3*fairRTT)
 		time.Sleep(fairRTT / 4)
 		last.cancel()
-		if <-last.done; !errors.Is(last.err, context.Canceled) {
+		<-last.done
+		if !errors.Is(last.err, context.Canceled) {
 			s.Fatalf("got %v, want Canceled", last.err)
 		}
 		time.Sleep(10 * fairRTT)

@@ -53,7 +53,8 @@ func newServerDeployment(t testing.TB) *serverDeployment {
 // locker skips the quarantine of new servers, unless cfg has a MaxTTL that is short
 // enough to wait for.
 func (d *serverDeployment) locker(cfg Config, rtt time.Duration) *Locker {
-	if cfg.DurableNodes = cfg.MaxTTL == 0; !cfg.DurableNodes {
+	cfg.DurableNodes = cfg.MaxTTL == 0
+	if !cfg.DurableNodes {
 		time.Sleep(time.Until(d.started.Add(cfg.MaxTTL + 3*time.Second)))
 	}
 	var nodes []Node
@@ -104,7 +105,8 @@ func forward(dst, src net.Conn, delay time.Duration, cut *atomic.Bool) {
 	}()
 	defer dst.Close()
 	for c := range chunks {
-		if time.Sleep(time.Until(c.due)); !cut.Load() {
+		time.Sleep(time.Until(c.due))
+		if !cut.Load() {
 			dst.Write(c.data) // after an error, the other direction closes src
 		}
 	}

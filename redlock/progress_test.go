@@ -170,7 +170,8 @@ func (d *faultyDeployment) locker(cfg Config, rtt time.Duration) *Locker {
 	skewed.Step(time.Since(skewed.Now().Wall()) + time.Duration(d.lockers)*time.Minute)
 	cfg.Clock = skewed
 	l := d.deployment.locker(cfg, rtt)
-	if d.lockers++; d.lockers == 5 {
+	d.lockers++
+	if d.lockers == 5 {
 		d.cutOff(0)
 	}
 	return l
@@ -315,7 +316,8 @@ func (d *memDeployment) wipe(i int) { d.mem[i].Restart(false) }
 
 func (s scenario) check(t testing.TB, got float64) {
 	t.Helper()
-	if t.Logf("%.2f %s", got, s.unit); !(s.least <= got && got <= s.most) {
+	t.Logf("%.2f %s", got, s.unit)
+	if !(s.least <= got && got <= s.most) {
 		t.Errorf("got %.2f %s, want %v to %v", got, s.unit, s.least, s.most)
 	}
 }

@@ -63,10 +63,12 @@ func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string
 	}
 	var buildErr error
 	fill := func(context.Context, *redlock.Lease) error {
-		if value, found = c.Get(ctx, key); found { // another process built it meanwhile
+		value, found = c.Get(ctx, key)
+		if found { // another process built it meanwhile
 			return nil
 		}
-		if value, buildErr = build(ctx); buildErr == nil {
+		value, buildErr = build(ctx)
+		if buildErr == nil {
 			c.Set(ctx, key, value)
 		}
 		return buildErr
@@ -115,7 +117,8 @@ func lockerFor(sets map[string]*redlock.Locker, key string) *redlock.Locker {
 		x := h.Sum64() // scrambled below, so that similar names get unrelated scores
 		x = (x ^ x>>33) * 0xff51afd7ed558ccd
 		x = (x ^ x>>33) * 0xc4ceb9fe1a85ec53
-		if x ^= x >> 33; x > highest || x == highest && name > best {
+		x ^= x >> 33
+		if x > highest || x == highest && name > best {
 			best, highest = name, x
 		}
 	}

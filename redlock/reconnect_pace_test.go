@@ -111,7 +111,8 @@ func TestIdleLanesDoNotReconnectInStep(t *testing.T) {
 			mem[0].bringBack()
 			mem[0].refuse(syscall.ECONNREFUSED)
 			pause := time.Since(begun)
-			if pauses[pause] = true; pause > lane.MaxIdlePause+2*time.Millisecond {
+			pauses[pause] = true
+			if pause > lane.MaxIdlePause+2*time.Millisecond {
 				t.Errorf("paused for %v", pause)
 			}
 		}

@@ -42,7 +42,8 @@ func (n *farNode) Connect(context.Context, time.Duration) (Conn, error) {
 func (c farConn) Gather() {
 	c.farNode.mu.Lock()
 	defer c.farNode.mu.Unlock()
-	if c.loads++; c.loads > 1000 {
+	c.loads++
+	if c.loads > 1000 {
 		panic("lane is busy-looping")
 	}
 }
@@ -56,7 +57,8 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 	c.flights = append(c.flights, what)
 	fails := c.fails && what == "release"
 	c.farNode.mu.Unlock()
-	if time.Sleep(10 * time.Millisecond); what == "acquire" {
+	time.Sleep(10 * time.Millisecond)
+	if what == "acquire" {
 		time.Sleep(time.Second - 10*time.Millisecond)
 	}
 	if fails {

@@ -57,7 +57,8 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 				trip += 120 * time.Millisecond
 			}
 			p.Away(trip)
-			if proxies = append(proxies, p); i < minority {
+			proxies = append(proxies, p)
+			if i < minority {
 				failing = append(failing, p)
 			}
 			nodes = append(nodes, Redis(&redis.Options{Addr: p.Addr(), DialTimeout: hangTimeout}))
@@ -84,7 +85,8 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 		var all, surviving int
 		for i := range servers {
 			if holders[i][k] == string(lease.Token()) {
-				if all++; i >= minority {
+				all++
+				if i >= minority {
 					surviving++
 				}
 			}
@@ -168,12 +170,14 @@ func competeForKeys(t *testing.T, lockers []*Locker, n int) []*Lease {
 				}
 				calls.Wait()
 			}
-			if leases[k] = winner.Load(); leases[k] == nil {
+			leases[k] = winner.Load()
+			if leases[k] == nil {
 				t.Errorf("key %d has no winner", k)
 			}
 		})
 	}
-	if all.Wait(); t.Failed() {
+	all.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 	return leases

@@ -857,7 +857,8 @@ func TestRenewalDetectsEvictedLock(t *testing.T) {
 				evicted := time.Now()
 				var next *Lease
 				for next == nil {
-					if next, _ = b.TryAcquire(t.Context(), "k"); next == nil {
+					next, _ = b.TryAcquire(t.Context(), "k")
+					if next == nil {
 						time.Sleep(time.Millisecond)
 					}
 				}
@@ -989,7 +990,8 @@ func checkBareMajoritySurvives(t *testing.T, n int, cfg Config, hang bool, get f
 		}
 	})
 	for _, lease := range leases {
-		if lease.KeepAlive(); mem[q].Holder(lease.Key()) != "" {
+		lease.KeepAlive()
+		if mem[q].Holder(lease.Key()) != "" {
 			t.Fatal("setup: the lease has more than a bare majority")
 		}
 	}
@@ -1039,7 +1041,8 @@ func TestBareMajoritySurvivesAmongWaiters(t *testing.T) {
 								makeUnreachable(failed)
 							}
 						}
-						if time.Sleep(3 * time.Second); lease.Remaining() == 0 {
+						time.Sleep(3 * time.Second)
+						if lease.Remaining() == 0 {
 							t.Error(lease.endCause())
 						}
 					})
@@ -1068,7 +1071,8 @@ func TestBareMajoritySurvivesDataLoss(t *testing.T) {
 				lease.KeepAlive()
 				c.lose(mem[0])
 				makeUnreachable(mem[1])
-				if time.Sleep(3 * time.Second); lease.Remaining() == 0 {
+				time.Sleep(3 * time.Second)
+				if lease.Remaining() == 0 {
 					t.Error(lease.endCause())
 				}
 			})
@@ -1126,7 +1130,8 @@ func TestRestoreReplacesTokenThatTakeOverMissed(t *testing.T) {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if synctest.Wait(); mem[2].Holder("k") != "" {
+		synctest.Wait()
+		if mem[2].Holder("k") != "" {
 			t.Error("n3 still has the key after Release")
 		}
 	})
@@ -1165,7 +1170,8 @@ func TestExtendRestoresDeletedKeyBehindSlowAcquire(t *testing.T) {
 		if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
-		if time.Sleep(time.Second); heldOn(mem, "k", lease.Token()) != 3 {
+		time.Sleep(time.Second)
+		if heldOn(mem, "k", lease.Token()) != 3 {
 			t.Errorf("key was not restored; holders: %s", holders(mem, "k"))
 		}
 	})

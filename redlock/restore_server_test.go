@@ -119,7 +119,8 @@ func countAwaitedLeasesLost(t *testing.T, n, keys, waiters int, fault string) (l
 			return ok || lease.Remaining() == 0
 		})
 		if err := lease.endCause(); err != nil {
-			if lost++; lost == 1 {
+			lost++
+			if lost == 1 {
 				t.Error(err)
 			}
 		}

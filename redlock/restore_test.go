@@ -79,7 +79,8 @@ func TestRenewalRepeatsDeniedRestore(t *testing.T) {
 			t.Fatal("key was not restored on n3")
 		}
 		sent := countAcquires(mem[2], "k")
-		if time.Sleep(time.Minute); lease.Remaining() == 0 {
+		time.Sleep(time.Minute)
+		if lease.Remaining() == 0 {
 			t.Error(lease.endCause())
 		}
 		if more := countAcquires(mem[2], "k") - sent; more > 0 {

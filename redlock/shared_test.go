@@ -143,7 +143,8 @@ func TestSharedStarvesNobody(t *testing.T) {
 						inside.Add(-weight)
 						return nil
 					})
-					if cancel(); err != nil {
+					cancel()
+					if err != nil {
 						s.Error(err)
 					}
 				}
@@ -307,10 +308,12 @@ func TestSharedFollowersWaitForEarlierWriter(t *testing.T) {
 		}
 		time.Sleep(trip + fairRTT)
 		s.enqueue("writer", 1, true)
-		if time.Sleep(node.TurnTime); served.Load() != 1 {
+		time.Sleep(node.TurnTime)
+		if served.Load() != 1 {
 			s.Errorf("%d readers were served before the writer's turn had ended, want 1", served.Load())
 		}
-		if time.Sleep(fair.PausePerWaiter + 10*trip); served.Load() != 10 {
+		time.Sleep(fair.PausePerWaiter + 10*trip)
+		if served.Load() != 10 {
 			s.Errorf("%d readers were served after the writer's turn, want 10", served.Load())
 		}
 		wg.Wait()

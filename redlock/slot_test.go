@@ -67,7 +67,8 @@ func TestSlotsAreOrdinaryLocks(t *testing.T) {
 		for _, l := range []*Locker{l, s.lockerOn(s.nodes, cfg)} {
 			begun := time.Now()
 			_, err := l.TryAcquireSlot(s.Context(), "k", 3)
-			if s.wantDenial(err, `redlock: acquire "k": no free slot (3 in total)`); time.Since(begun) > 3*fairRTT {
+			s.wantDenial(err, `redlock: acquire "k": no free slot (3 in total)`)
+			if time.Since(begun) > 3*fairRTT {
 				s.Errorf("TryAcquireSlot took %v, want at most a round trip for each slot", time.Since(begun))
 			}
 			first, second := s.wait(slotsOf(l, 3)), s.wait(slotsOf(l, 3))
@@ -232,7 +233,8 @@ func TestSlotThatEndsBeforeReturnIsNotTraced(t *testing.T) {
 		})
 		lease, err := l.AcquireSlot(s.Context(), "k", 1)
 		if closes {
-			if mustCloseLocker(s, l); !errors.Is(err, ErrClosed) {
+			mustCloseLocker(s, l)
+			if !errors.Is(err, ErrClosed) {
 				s.Errorf("got %v, want ErrClosed", err)
 			}
 			traced.want(s, 0, 1)
@@ -316,7 +318,8 @@ func TestSlotPassEndsSoonAfterFirstSlot(t *testing.T) {
 		for i, c := range slices.Insert(calls, 2, other) {
 			s.wantWaiting(c)
 			s.release(held[i])
-			if s.wantServed(c, 5*fairRTT); i > 0 {
+			s.wantServed(c, 5*fairRTT)
+			if i > 0 {
 				time.Sleep(50 * time.Millisecond)
 			}
 		}

@@ -568,7 +568,8 @@ func TestLoopYieldsOnServers(t *testing.T) {
 	_, nodes := startServers(t, 3)
 	const limit = 60
 	n := itemsUntilYield(t, newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig()), "Do", 100*time.Millisecond, limit)
-	if t.Logf("the loop ran %d items", n); n == limit {
+	t.Logf("the loop ran %d items", n)
+	if n == limit {
 		t.Error("the waiter starved")
 	}
 }
@@ -609,7 +610,8 @@ func TestYieldCostWithoutContention(t *testing.T) {
 				for ; ideal < 10*time.Second; ideal += test.item + test.gap {
 					ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
 					err := do(ctx, l, func(context.Context) error { time.Sleep(test.item); return nil })
-					if cancel(); err != nil {
+					cancel()
+					if err != nil {
 						t.Fatalf("%s, %+v: %v", name, test, err)
 					}
 					time.Sleep(test.gap)
@@ -886,7 +888,8 @@ func TestWaiterPausesAfterGrantsThatCameTooSlowly(t *testing.T) {
 				for i, n := range mem { // the counters keep disagreeing
 					n.Put(keyname.Counter("k"), fmt.Sprint(time.Now().Add(time.Duration(i+1)*time.Hour).UnixMicro()), time.Hour)
 				}
-				if samples++; mem[0].Holder("k") != "" {
+				samples++
+				if mem[0].Holder("k") != "" {
 					held++
 				}
 			}
@@ -894,7 +897,8 @@ func TestWaiterPausesAfterGrantsThatCameTooSlowly(t *testing.T) {
 		if _, err := l.Acquire(ctx, "k"); !errors.Is(err, ErrNoQuorum) {
 			t.Errorf("got %v, want ErrNoQuorum", err)
 		}
-		if wg.Wait(); held == 0 || held > samples/10 {
+		wg.Wait()
+		if held == 0 || held > samples/10 {
 			t.Errorf("key was set for %.2f of the time, want up to 0.1", held/samples)
 		}
 	})

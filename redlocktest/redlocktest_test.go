@@ -132,7 +132,8 @@ func TestLockerFailsTestOnInvalidConfig(t *testing.T) {
 			defer close(over)
 			redlocktest.NewNodes(test.nodes).Locker(r, test.cfg)
 		}()
-		if <-over; !strings.Contains(r.why, test.want) {
+		<-over
+		if !strings.Contains(r.why, test.want) {
 			t.Errorf("%d nodes, %+v: got %q, want %q", test.nodes, test.cfg, r.why, test.want)
 		}
 	}

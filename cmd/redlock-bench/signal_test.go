@@ -117,7 +117,8 @@ func TestInterruptEndsADrill(t *testing.T) {
 	line := make([]byte, 1<<16)
 	for !strings.Contains(text.String(), "PING is not answered") {
 		n, err := out.Read(line)
-		if text.Write(line[:n]); err != nil {
+		text.Write(line[:n])
+		if err != nil {
 			t.Fatalf("%v\n%s%s", err, &text, &errs)
 		}
 	}

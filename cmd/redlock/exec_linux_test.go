@@ -56,7 +56,8 @@ func TestGuardianKillsWorkersOfKilledRedlock(t *testing.T) {
 	h := newHost(t)
 	s, workers, daemon := h.startWorkers()
 	h.must(syscall.Kill(-s.Process.Pid, syscall.SIGKILL)) // the whole group, as "kill -9 %1" does
-	if h.checkNextHolderIsAlone(workers); state(daemon) == 'Z' {
+	h.checkNextHolderIsAlone(workers)
+	if state(daemon) == 'Z' {
 		t.Error("a process in another session was killed")
 	}
 }
@@ -97,7 +98,8 @@ func TestExecKillsCommandWithoutItsGuardian(t *testing.T) {
 	h.awaitNumber("pid")
 	h.must(syscall.Kill(s.guardian(), syscall.SIGKILL))
 	h.check(`redlock free -yes k`, 0, "freed on")
-	if s.check(exitLost, "terminated the command"); h.read("log") != "" {
+	s.check(exitLost, "terminated the command")
+	if h.read("log") != "" {
 		t.Error("the command outlasted the lock")
 	}
 }
@@ -118,7 +120,8 @@ func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
 	h.awaitState(guardian, 'S')
 	h.write("go", "")
 	s.check(0, "")
-	if h.awaitState(guardian, 'Z'); state(background) == 'Z' {
+	h.awaitState(guardian, 'Z')
+	if state(background) == 'Z' {
 		t.Error("a background process was killed after a success")
 	}
 }
@@ -168,7 +171,8 @@ func TestSignalReachesOrphansInOtherGroups(t *testing.T) {
 	s := h.start(`exec redlock exec -durable -ttl 20s k -- sh -c 'timeout 80 sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
 	s.signal(syscall.SIGTERM)
-	if s.check(143, ""); h.read("log") == "" {
+	s.check(143, "")
+	if h.read("log") == "" {
 		t.Error("the worker did not get SIGTERM")
 	}
 }

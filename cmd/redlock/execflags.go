@@ -57,7 +57,8 @@ func parseExec(args []string) (s execSettings, err error) {
 	fs.BoolVar(&s.verbose, "v", false, "")
 	fs.Func("E", "", func(text string) error {
 		n, err := strconv.ParseUint(text, 10, 8)
-		if s.heldStatus = int(n); err != nil {
+		s.heldStatus = int(n)
+		if err != nil {
 			return errors.New("want an exit status from 0 to 255")
 		}
 		return nil
@@ -121,7 +122,8 @@ func (s execSettings) checkMode() error {
 			given = append(given, name)
 		}
 	}
-	if slices.Sort(given); len(given) > 1 {
+	slices.Sort(given)
+	if len(given) > 1 {
 		return fmt.Errorf("flags %s cannot be combined: choose one", strings.Join(given, " and "))
 	}
 	return nil

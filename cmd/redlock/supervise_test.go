@@ -142,7 +142,8 @@ func TestSupervise(t *testing.T) {
 				limit := newTimeLimit(lease, ttl, s.clock)
 				go test.act(s)
 				_, stopped := supervise(s, limit, s.signals, func() {})
-				if s.record("returned"); !slices.Equal(s.log, test.want) || stopped != test.stopped {
+				s.record("returned")
+				if !slices.Equal(s.log, test.want) || stopped != test.stopped {
 					t.Errorf("got %q, stopped = %v; want %q, %v", s.log, stopped, test.want, test.stopped)
 				}
 			})

@@ -50,7 +50,8 @@ func (h *host) openTerminal(name string, args ...string) *session {
 	go io.Copy(s.screen, master)
 	h.Cleanup(func() {
 		master.Close()
-		if cmd.Wait(); h.Failed() {
+		cmd.Wait()
+		if h.Failed() {
 			h.Logf("terminal:\n%s", s.screen)
 		}
 	})

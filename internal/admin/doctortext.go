@@ -79,7 +79,8 @@ func nodeRow(n redlock.NodeReport) []string {
 		memory = "no limit"
 	}
 	if c := n.ClockOffset; c != nil {
-		if clock = cli.FormatMicros(c.AheadMS * 1000); c.AheadMS > 0 {
+		clock = cli.FormatMicros(c.AheadMS * 1000)
+		if c.AheadMS > 0 {
 			clock = "+" + clock
 		}
 		if math.Abs(c.AheadMS) <= c.WithinMS { // within the measurement error

@@ -184,7 +184,8 @@ func TestLocksMatchesQueuesByTheirLock(t *testing.T) {
 		l := listLocks(t, urls, strings.Fields(flags)...)
 		var keys []string
 		for _, f := range l.Locks {
-			if keys = append(keys, f.Key); f.Held || f.Foreign || f.Votes != 0 || len(f.Waiters) != 1 {
+			keys = append(keys, f.Key)
+			if f.Held || f.Foreign || f.Votes != 0 || len(f.Waiters) != 1 {
 				t.Errorf("%q: got %+v", flags, f)
 			}
 		}

@@ -175,7 +175,8 @@ func TestFreeDeletesKeyThatIsRestoredMeanwhile(t *testing.T) {
 		})
 	}, strings.NewReader("y\n")}, io.Discard)
 	cancel()
-	if renewal.Wait(); err != nil || !restored {
+	renewal.Wait()
+	if err != nil || !restored {
 		t.Fatalf("got %v and restored = %t, want success after a restore", err, restored)
 	}
 	clitest.CheckCopies(t, clients, "k", 0)

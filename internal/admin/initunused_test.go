@@ -187,7 +187,8 @@ func TestInitUnusedTellsLocksFromOtherKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, servers := newDeployment(t, 1, tc.prefix, redisproc.Options{})
-			if tc.use(d, servers[0]); tc.isLock {
+			tc.use(d, servers[0])
+			if tc.isLock {
 				d.initUnused(cli.ExitProblems, refusal)
 			} else {
 				d.initUnusedSilently()

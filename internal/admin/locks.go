@@ -236,7 +236,8 @@ func (l *lockList) hideSpareReservations() {
 
 // addLock counts the votes of f and appends it to the list.
 func (l *lockList) addLock(f foundLock) {
-	switch f.tally = l.count(f.left); f.kind {
+	f.tally = l.count(f.left)
+	switch f.kind {
 	case keyReaders:
 		f.Readers, f.tally = l.countReaders(f.readers)
 	case keyReserved:

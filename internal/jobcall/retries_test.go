@@ -20,10 +20,12 @@ func TestRetriesLastForHoldOrTenMinutes(t *testing.T) {
 			r.Fail(key, first, hold, c.Now())
 			r.Fail(key, New(c.Now()), hold, c.Now())
 			r.Fail("never retried "+key, first, hold, c.Now())
-			if now = now.Add(window - 1); r.Begin(key, c.Now()) != first {
+			now = now.Add(window - 1)
+			if r.Begin(key, c.Now()) != first {
 				t.Fatalf("hold %v: a retry began a new call", hold)
 			}
-			if now = now.Add(1); r.Begin(key, c.Now()) == first {
+			now = now.Add(1)
+			if r.Begin(key, c.Now()) == first {
 				t.Fatalf("hold %v: a new tick counted as a retry", hold)
 			}
 		}

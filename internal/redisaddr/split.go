@@ -27,7 +27,8 @@ var (
 // readList returns the entries of a list in any format, including empty ones.
 func readList(list string) ([]string, error) {
 	text, err := stripComments(strings.TrimPrefix(list, "\ufeff"))
-	switch text = strings.TrimSpace(text); {
+	text = strings.TrimSpace(text)
+	switch {
 	case err != nil:
 		return nil, err
 	case text == "" && strings.Contains(list, "#"):

@@ -103,7 +103,8 @@ func TestElectorResignsAfterWorkHasReturned(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				a := startElector(t, nodes.Locker(t, redlock.Config{}), func(ctx context.Context, lease *redlock.Lease) {
-					if <-ctx.Done(); via == "lead" {
+					<-ctx.Done()
+					if via == "lead" {
 						work(ctx, lease)
 					}
 				})
@@ -124,7 +125,8 @@ func TestElectorResignsAfterWorkHasReturned(t *testing.T) {
 					wantLeader(t, b, false)
 				})
 				start := time.Now()
-				if a.Stop(); time.Since(start) != cleanup {
+				a.Stop()
+				if time.Since(start) != cleanup {
 					t.Errorf("Stop took %v, want %v", time.Since(start), cleanup)
 				}
 				wg.Wait()
@@ -144,7 +146,8 @@ func TestElectorYieldsWhenLeadReturns(t *testing.T) {
 		time.Sleep(4500 * time.Millisecond)
 		b := startElector(t, nodes.Locker(t, redlock.Config{}), nil)
 		time.Sleep(time.Minute)
-		if wantLeader(t, b, true); terms.Load() != 5 {
+		wantLeader(t, b, true)
+		if terms.Load() != 5 {
 			t.Errorf("got %d terms, want one per second until another process took over", terms.Load())
 		}
 	})
@@ -157,7 +160,8 @@ func TestElectorDoReportsLostTerm(t *testing.T) {
 		failed := errors.New("failed")
 		err := e.Do(t.Context(), func(ctx context.Context, _ *redlock.Lease) error {
 			nodes.Lose("leader")
-			if <-ctx.Done(); !errors.Is(context.Cause(ctx), redlock.ErrLost) {
+			<-ctx.Done()
+			if !errors.Is(context.Cause(ctx), redlock.ErrLost) {
 				t.Errorf("cause = %v, want ErrLost", context.Cause(ctx))
 			}
 			time.Sleep(time.Minute)
@@ -259,7 +263,8 @@ func TestCutOffLeaderStopsBeforeSuccessorStarts(t *testing.T) {
 			var leaders, terms atomic.Int32
 			lead := func(ctx context.Context, _ *redlock.Lease) {
 				defer leaders.Add(-1)
-				if terms.Add(1); leaders.Add(1) > 1 {
+				terms.Add(1)
+				if leaders.Add(1) > 1 {
 					t.Error("the successor started while the leader was shutting down")
 				}
 				<-ctx.Done()
@@ -270,7 +275,8 @@ func TestCutOffLeaderStopsBeforeSuccessorStarts(t *testing.T) {
 			startElector(t, c.host(t, cfg).Locker, lead)
 			time.Sleep(time.Minute)
 			old.cutOff(true)
-			if time.Sleep(time.Minute); terms.Load() != 2 {
+			time.Sleep(time.Minute)
+			if terms.Load() != 2 {
 				t.Errorf("got %d terms, want 2", terms.Load())
 			}
 		})

@@ -33,7 +33,8 @@ func TestEnsureWaiterTakesOverUnlessRunSucceeds(t *testing.T) {
 						}
 					})
 				}
-				if time.Sleep(30 * time.Second); result == redlock.ErrLost {
+				time.Sleep(30 * time.Second)
+				if result == redlock.ErrLost {
 					<-ctx.Done()
 					return nil
 				}
@@ -42,7 +43,8 @@ func TestEnsureWaiterTakesOverUnlessRunSucceeds(t *testing.T) {
 			if err == nil {
 				successes.Add(1)
 			}
-			if waiters.Wait(); !redlock.Ran(err) || !errors.Is(err, result) || successes.Load() != 1 {
+			waiters.Wait()
+			if !redlock.Ran(err) || !errors.Is(err, result) || successes.Load() != 1 {
 				t.Errorf("Ensure = %v, and %d runs succeeded; want %v and 1", err, successes.Load(), result)
 			}
 		})

@@ -72,7 +72,8 @@ func TestEnsureReturnsErrLostOnlyWithoutRecord(t *testing.T) {
 							n.Delete("job")
 						}
 					})
-					if time.Sleep(work); outage > 0 {
+					time.Sleep(work)
+					if outage > 0 {
 						reach(true)
 						time.AfterFunc(outage, func() { reach(false) })
 					}
@@ -142,7 +143,8 @@ func TestLeaderShutsDownAlthoughNodeHangs(t *testing.T) {
 				e.Stop()
 			}
 			err = h.Close(context.Background())
-			if e.Stop(); err != nil || time.Since(began) > nodeTimeout || c.copies("leader") != 1 {
+			e.Stop()
+			if err != nil || time.Since(began) > nodeTimeout || c.copies("leader") != 1 {
 				t.Errorf("Close = %v after %v and left %d copies, want nil within %v and 1", err, time.Since(began), c.copies("leader"), nodeTimeout)
 			}
 		})

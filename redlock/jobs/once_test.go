@@ -58,7 +58,8 @@ func TestOnceRunsEachTickOnceDespiteClockSkew(t *testing.T) {
 					for tick := range runs {
 						time.Sleep(time.Until(first.Add(time.Duration(tick) * time.Minute)))
 						err := jobs.Once(t.Context(), l, "job", hold, func(_ context.Context, lease *redlock.Lease) error {
-							if runs[tick].Add(1); cfg.Fenced != (lease.Fence() != 0) || lease.Key() != "job" {
+							runs[tick].Add(1)
+							if cfg.Fenced != (lease.Fence() != 0) || lease.Key() != "job" {
 								t.Errorf("%+v: got %v with fencing token %d", cfg, lease, lease.Fence())
 							}
 							return nil

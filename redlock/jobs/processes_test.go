@@ -50,7 +50,8 @@ func TestOnceAcrossProcesses(t *testing.T) {
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %d %s", hostEnv, first.UnixNano(), behind, zones[i].nodes()))
 		hosts.Go(func() {
 			out, err := cmd.CombinedOutput()
-			if outputs[i] = string(out); err != nil {
+			outputs[i] = string(out)
+			if err != nil {
 				t.Errorf("host %d: %v\n%s", i, err, out)
 			}
 		})
@@ -87,7 +88,8 @@ func TestOnceAcrossProcesses(t *testing.T) {
 		}
 	}
 	late := strings.Count(all, "outlasted the hold")
-	if t.Logf("%d restarts; %d calls outlasted the hold", restarts, late); restarts < 3 || late == 0 {
+	t.Logf("%d restarts; %d calls outlasted the hold", restarts, late)
+	if restarts < 3 || late == 0 {
 		t.Error("the faults did not occur")
 	}
 }

@@ -49,10 +49,12 @@ func TestRecordLastsForAnyHoldAndThenExpires(t *testing.T) {
 			try(0, "ran")
 			try(hold-time.Millisecond, "skipped")
 			try(3*time.Millisecond, "ran")
-			if time.Sleep(hold + time.Hour - time.Second); c.copies(record) != 3 {
+			time.Sleep(hold + time.Hour - time.Second)
+			if c.copies(record) != 3 {
 				t.Errorf("hold %v: the record expired early", hold)
 			}
-			if time.Sleep(2 * time.Second); len(c[0].Keys()) > 0 {
+			time.Sleep(2 * time.Second)
+			if len(c[0].Keys()) > 0 {
 				t.Errorf("hold %v: %q are left", hold, c[0].Keys())
 			}
 		}
@@ -202,7 +204,8 @@ func TestOnceClaimsNothingOnQuarantinedNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(1)
 		c[0].Restart(false)
-		if wantOutcome(t, c.host(t, redlock.Config{}).Locker, "outage"); c[0].Carried(node.OpAcquire) > 0 {
+		wantOutcome(t, c.host(t, redlock.Config{}).Locker, "outage")
+		if c[0].Carried(node.OpAcquire) > 0 {
 			t.Error("Once tried to set a key")
 		}
 	})

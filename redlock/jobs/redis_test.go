@@ -53,11 +53,13 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 						}
 					})
 				}
-				if all.Wait(); runs.Load() != 1 {
+				all.Wait()
+				if runs.Load() != 1 {
 					t.Errorf("tick %d ran %d times", tick, runs.Load())
 				}
 			}
-			if t.Logf("%d calls retried a split vote", splits.Load()); splits.Load() == 0 {
+			t.Logf("%d calls retried a split vote", splits.Load())
+			if splits.Load() == 0 {
 				t.Error("no vote was split")
 			}
 		})

@@ -67,7 +67,8 @@ func TestJobsReportCauseRatherThanInterruptedReading(t *testing.T) {
 		h := c.host(t, redlock.Config{Backoff: func(int) time.Duration { return time.Millisecond }})
 		c[0].Set(func(b *nodetest.Behaviour) { b.Fail, b.Lag = errors.New("OOM"), 600*time.Millisecond })
 		err := run(h.WithMaxWait(time.Second), succeed)
-		if wantResult(t, err, "outage"); !strings.Contains(err.Error(), "OOM") {
+		wantResult(t, err, "outage")
+		if !strings.Contains(err.Error(), "OOM") {
 			t.Errorf("got %v, want the node's error", err)
 		}
 	})
@@ -128,7 +129,8 @@ func TestOnlyEnsureWaitsForRunningJob(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, start := c.host(t, redlock.Config{}).WithMaxWait(time.Second), time.Now()
-		if wantOutcome(t, l, "skipped"); time.Since(start) > 0 {
+		wantOutcome(t, l, "skipped")
+		if time.Since(start) > 0 {
 			t.Errorf("Once waited for %v", time.Since(start))
 		}
 		err := jobs.Ensure(t.Context(), l, "job", hold, succeed)

@@ -36,7 +36,8 @@ func TestRecordReadsOnlyCompleteLines(t *testing.T) {
 
 func TestReportRequiresAcquisitionsAndFaults(t *testing.T) {
 	for _, r := range []report{{}, {Acquisitions: 1}, {Faults: []string{"one"}}} {
-		if r.verdict(history.Verdict{}); len(r.Wrong) != 1 {
+		r.verdict(history.Verdict{})
+		if len(r.Wrong) != 1 {
 			t.Errorf("%d acquisitions, %d faults: got violations %q, want exactly one", r.Acquisitions, len(r.Faults), r.Wrong)
 		}
 	}

@@ -218,11 +218,13 @@ func watchWrites(ctx context.Context, t testing.TB, d deployment, old *redisproc
 				if s == old {
 					err := c.Set(watching, prefix+"write", 1, time.Second).Err()
 					mu.Lock()
-					if rejects = err != nil; !rejects {
+					rejects = err != nil
+					if !rejects {
 						accepted = client.Now()
 					}
 					mu.Unlock()
-				} else if done = strings.Contains(c.Info(watching, "replication").Val(), "role:master"); done {
+				} else if strings.Contains(c.Info(watching, "replication").Val(), "role:master") {
+					done = true
 					mu.Lock()
 					promoted[s] = client.Now()
 					mu.Unlock()

@@ -37,7 +37,8 @@ func (f *firewall) forget() { f.epoch.Add(1) }
 func (f *firewall) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if _, blocked := f.blocked.Load(addr); blocked {
 		f.dropped.Add(1)
-		if <-ctx.Done(); ctx.Err() == context.Canceled {
+		<-ctx.Done()
+		if ctx.Err() == context.Canceled {
 			f.canceled.Add(1)
 		}
 		return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
@@ -259,7 +260,8 @@ func TestClusterClientLookup(t *testing.T) {
 				NewClient: func(o *redis.Options) *redis.Client {
 					mu.Lock()
 					defer mu.Unlock()
-					if calls[o.Addr]++; calls[o.Addr] > 3 { // by the client, FromShards and FromClient
+					calls[o.Addr]++
+					if calls[o.Addr] > 3 { // by the client, FromShards and FromClient
 						t.Errorf("NewClient was called %d times for %s", calls[o.Addr], o.Addr)
 					}
 					o.Addr, o.Username, o.Password = alias+strings.TrimPrefix(o.Addr, host), "default", "any"

@@ -90,7 +90,8 @@ func checkRefused(ctx context.Context, t *testing.T, cfg redlock.Config, n redlo
 	var last error
 	poll.NoError(ctx, t, func() error {
 		_, err := l.TryAcquire(context.WithoutCancel(ctx), "k")
-		if last = err; !errors.Is(err, redlock.ErrNoQuorum) {
+		last = err
+		if !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Fatalf("got %v, want ErrNoQuorum", err)
 		}
 		for _, word := range words {

@@ -171,7 +171,8 @@ func (l *load) checkRenewedLeaseLasted() {
 	end, leases := client.Now(), 0
 	for _, h := range l.holds() {
 		if h.Key == renewedKey && h.Acquired < end {
-			if leases++; h.Released < end {
+			leases++
+			if h.Released < end {
 				l.t.Errorf("a renewed lease was lost: %v", h)
 			}
 		}

@@ -132,7 +132,8 @@ func testShardQueue(ctx context.Context, t *testing.T, c shardedCluster) {
 		for _, s := range c.Members()[:3] {
 			channels = append(channels, c.admin[s].PubSubChannels(ctx, "quorumlock:*").Val()...)
 		}
-		if slices.Sort(channels); len(slices.Compact(channels)) != 3 {
+		slices.Sort(channels)
+		if len(slices.Compact(channels)) != 3 {
 			return fmt.Errorf("got channels %q, want one for each shard", channels)
 		}
 		return nil

@@ -36,7 +36,8 @@ func idempotent(t *testing.T, next http.Handler) http.Handler {
 func serve(t *testing.T, h http.Handler, http2 bool) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(h)
-	if s.EnableHTTP2 = http2; http2 {
+	s.EnableHTTP2 = http2
+	if http2 {
 		s.StartTLS()
 	} else {
 		s.Start()

@@ -90,7 +90,8 @@ func TestSchemaSupportsSimultaneousFirstStarts(t *testing.T) {
 				var all sync.WaitGroup
 				for i := range errs {
 					all.Go(func() {
-						if errs[i] = execute(t, db, s.Schema()); errs[i] == nil {
+						errs[i] = execute(t, db, s.Schema())
+						if errs[i] == nil {
 							_, err := s.Get(t.Context(), order)
 							wantErr(t, "Get after Schema", err, idempotency.ErrNotFound)
 						}

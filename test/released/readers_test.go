@@ -95,7 +95,8 @@ func (r *readingRoom) visit(context.Context, *redlock.Lease) error {
 	r.mu.Unlock()
 	time.Sleep(3 * time.Millisecond) // simulated work, which widens any overlap
 	r.mu.Lock()
-	if r.readers--; r.readers > 0 {
+	r.readers--
+	if r.readers > 0 {
 		return nil
 	}
 	return os.Remove(inside)

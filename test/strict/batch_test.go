@@ -263,7 +263,8 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	var out, back sync.Once
 	toVictim.Intercept(func(r redisproc.Request) redisproc.Verdict {
 		swap := func() { servers[0].Do("swapdb", 0, 1) }
-		if out.Do(swap); r.Name() == "eval" {
+		out.Do(swap)
+		if r.Name() == "eval" {
 			back.Do(swap)
 		}
 		return redisproc.Forward
@@ -310,7 +311,8 @@ func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
 				t.Parallel()
 				s, ctx, cfg := startServer(t, redisproc.Options{}), t.Context(), long
 				cfg.TTL, cfg.Fenced = cfg.MaxTTL/2, call == "fenced acquire" // an extension must write
-				if initServers(t, cfg, s); !strict {
+				initServers(t, cfg, s)
+				if !strict {
 					cfg = withoutStrict(cfg)
 				}
 				p := newProxy(t, s)

@@ -40,7 +40,8 @@ func TestInitUnusedLetsNodeVoteAtOnce(t *testing.T) {
 			c := newClient(t, nodesOf(s), long)
 			c.waitQuarantine(s, node.CauseRestart)
 			_, err := c.TryAcquire(t.Context(), "early")
-			if wantError(t, err, "ends by itself"); strings.Contains(err.Error(), unusedFlag) {
+			wantError(t, err, "ends by itself")
+			if strings.Contains(err.Error(), unusedFlag) {
 				t.Errorf("got %q, want no advice to skip the quarantine", err)
 			}
 		}},

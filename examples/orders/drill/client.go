@@ -108,7 +108,8 @@ func statuses(all []int) (text string) {
 		if text != "" {
 			text += ", "
 		}
-		if text += fmt.Sprint(all[i]); n > 1 {
+		text += fmt.Sprint(all[i])
+		if n > 1 {
 			text += fmt.Sprintf(" ×%d", n)
 		}
 		i += n

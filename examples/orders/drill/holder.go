@@ -88,7 +88,8 @@ func lostRelease(s *stage) {
 			c := s.redis(node.Addr().String())
 			defer c.Close()
 			token := c.Get(s.ctx, "lock:stock:42").Val()
-			if count[token]++; token != "" && count[token] == 2 {
+			count[token]++
+			if token != "" && count[token] == 2 {
 				return token
 			}
 		}

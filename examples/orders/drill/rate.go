@@ -88,7 +88,8 @@ func (s *stage) measure(among []*local.Instance, after int64, products int) stri
 			r.Header = http.Header{"X-User": {fmt.Sprint("u", n)}, "Idempotency-Key": {fmt.Sprint(after)}, "Content-Type": {"application/json"}}
 			why := response{}
 			res, err := hurried.Do(r)
-			if why.err = err; err == nil {
+			why.err = err
+			if err == nil {
 				io.Copy(io.Discard, res.Body)
 				res.Body.Close()
 				why.status, why.header = res.StatusCode, res.Header

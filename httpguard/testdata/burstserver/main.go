@@ -41,7 +41,8 @@ func (b *barrier) arrive() <-chan struct{} {
 	if b.waiting == 0 {
 		b.open = make(chan struct{})
 	}
-	if b.waiting = (b.waiting + 1) % *burst; b.waiting == 0 {
+	b.waiting = (b.waiting + 1) % *burst
+	if b.waiting == 0 {
 		close(b.open)
 	}
 	return b.open

@@ -51,7 +51,8 @@ func sweepSemaphore(holds []*Hold) (overflows []Overflow) {
 		end, _ := h.end()
 		s := span{h, end}
 		i, _ := slices.BinarySearchFunc(last, s, func(a, b span) int { return cmp.Compare(a.end, b.end) })
-		if last = slices.Insert(last, i, s); len(last) > limit {
+		last = slices.Insert(last, i, s)
+		if len(last) > limit {
 			last = last[1:]
 		}
 	}

@@ -68,7 +68,8 @@ func TestSemaphoreSweepAgreesWithCounting(t *testing.T) {
 		for i, h := range holds {
 			others := 0
 			for j, o := range holds {
-				if o.Key = h.Key; began(h, i, o, j) {
+				o.Key = h.Key
+				if began(h, i, o, j) {
 					others++
 				}
 			}

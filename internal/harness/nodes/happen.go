@@ -50,7 +50,8 @@ func Happen(ctx context.Context, which []*Node, f Fault, lag time.Duration, begu
 		back[i] = time.Now()
 		return err
 	})
-	if h.Proof = proofs[0]; !f.Lasts() {
+	h.Proof = proofs[0]
+	if !f.Lasts() {
 		h.Done, h.Back = time.Now(), back
 	}
 	return h, err

@@ -54,7 +54,8 @@ func Schedule(text string, count int) ([]Act, error) {
 	}
 	var acts []Act
 	for part := range strings.SplitSeq(text, ",") {
-		if part = strings.TrimSpace(part); part == "" {
+		part = strings.TrimSpace(part)
+		if part == "" {
 			return nil, errors.New("empty schedule entry: want faults such as kill:2@3s,heal@6s")
 		}
 		a, err := parseAct(part, count)
@@ -82,7 +83,8 @@ func parseAct(text string, count int) (Act, error) {
 	if word == "pause" {
 		return a, errors.New(`unknown fault "pause": to pause a node, write stop, as in stop:1@2s`)
 	}
-	if a.Fault = Fault(word); !slices.Contains(Faults, a.Fault) {
+	a.Fault = Fault(word)
+	if !slices.Contains(Faults, a.Fault) {
 		return a, fmt.Errorf("unknown fault %q: want one of %v", word, Faults)
 	}
 	if !timed {
@@ -114,7 +116,8 @@ func (a *Act) parseWho(who string, count int) (err error) {
 		}
 		return nil
 	case "minority":
-		if a.count = count - quorum.Majority(count); a.count == 0 {
+		a.count = count - quorum.Majority(count)
+		if a.count == 0 {
 			return fmt.Errorf("a minority requires at least 3 nodes, got %d", count)
 		}
 		return nil
@@ -163,7 +166,8 @@ func Choose(acts []Act, count int, seed uint64) error {
 			return fmt.Errorf("%q: %w", a.Text, err)
 		}
 		for _, n := range a.Nodes {
-			if fault[n] = ""; a.Fault.Lasts() {
+			fault[n] = ""
+			if a.Fault.Lasts() {
 				fault[n] = a.Fault
 			}
 		}

@@ -104,7 +104,8 @@ func (l *link) read(from net.Conn, way Way) {
 		if way == Requests {
 			l.record(parts)
 		}
-		if rest = left; err != nil && len(rest) > 0 {
+		rest = left
+		if err != nil && len(rest) > 0 {
 			parts, rest = append(parts, rest), nil // forward the truncated value as is
 		}
 		if len(parts) > 0 {
@@ -220,7 +221,8 @@ func (l *link) forward(c chunk, way Way) bool {
 		if way == Requests {
 			l.pending.Add(-int64(handled))
 		}
-		if c.parts = c.parts[handled:]; len(c.parts) == 0 {
+		c.parts = c.parts[handled:]
+		if len(c.parts) == 0 {
 			return true
 		}
 	}

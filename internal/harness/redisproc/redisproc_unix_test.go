@@ -120,7 +120,8 @@ func TestRequire(t *testing.T) {
 		t.Setenv("REDIS_SERVER", test.server)
 		t.Setenv("CI", test.ci)
 		var tb fakeTB
-		if Require(&tb); tb.ended != test.want {
+		Require(&tb)
+		if tb.ended != test.want {
 			t.Errorf("%+v: %q", test, tb.ended)
 		}
 	}

@@ -61,7 +61,8 @@ func TestTestServerReportsItsState(t *testing.T) {
 func TestFollowWaitsForData(t *testing.T) {
 	master, replica := StartForTest(t, Options{}), StartForTest(t, Options{})
 	master.Do("set", "k", "v")
-	if replica.Follow(master); !replica.Has("k") {
+	replica.Follow(master)
+	if !replica.Has("k") {
 		t.Error("the replica lacks the master's key")
 	}
 }

@@ -196,7 +196,8 @@ func (m *Renewal) expire(s renewalState, yield yielder) {
 func (m *Renewal) findings(s *renewalState, e uint8) (found []protocol.Finding, votes quorum.Tally) {
 	found = make([]protocol.Finding, m.Nodes)
 	for n := range found {
-		switch found[n] = s.at[n].found[e]; found[n] {
+		found[n] = s.at[n].found[e]
+		switch found[n] {
 		case protocol.Silent:
 			votes.Unknown++
 		case protocol.Kept, protocol.Gained:

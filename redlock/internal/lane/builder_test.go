@@ -99,7 +99,8 @@ func TestFlightDoesNotMixFencedAndUnfencedOperations(t *testing.T) {
 			t.Errorf("operation %d, %v %s: fits = %t, want %t", i, tt.kind, tt.key, got, tt.fits)
 		}
 	}
-	if b.reset(nil); !b.fits(&node.Op{Kind: node.OpAcquire, Key: "b"}) {
+	b.reset(nil)
+	if !b.fits(&node.Op{Kind: node.OpAcquire, Key: "b"}) {
 		t.Error("the excluded acquire does not fit in the next flight")
 	}
 }

@@ -27,7 +27,8 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 		if err := l.Submit(c, l.Clock.Now()); err != nil {
 			t.Fatal(err)
 		}
-		if l.Undo(c.Grant); c.state != test.want || c.Grant.unwanted != (test.want == queued) {
+		l.Undo(c.Grant)
+		if c.state != test.want || c.Grant.unwanted != (test.want == queued) {
 			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, c.state, c.Grant.unwanted, test.want)
 		}
 	}

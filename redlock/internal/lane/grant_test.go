@@ -109,7 +109,8 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		"down":                       {before: answered, reason: errors.New("refused")},
 	} {
 		l := New(nil, Config{Clock: clock.System{}, Stall: time.Hour})
-		if l.state, l.reason = working, c.reason; c.reason != nil {
+		l.state, l.reason = working, c.reason
+		if c.reason != nil {
 			l.state = down
 		}
 		g := &Grant{acquire: &Call{state: c.before}, acquireLink: c.acquireLink}

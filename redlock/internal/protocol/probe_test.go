@@ -230,7 +230,8 @@ func TestMarkerMustFollowEveryReading(t *testing.T) {
 		early, ttl, sent := w.BeginProbe(0, w.clock.Now()), w.marker().TTL, w.clock.Now()
 		w.pass(time.Minute)
 		// The node's clock has stood still, so only the client's can date the reading.
-		if w.age -= time.Minute; reconnects {
+		w.age -= time.Minute
+		if reconnects {
 			w.connect()
 		} else if err := errors.Join(w.probe(), w.CheckProbe(0, early, ttl, sent)); err != nil {
 			t.Fatal(err)
@@ -299,7 +300,8 @@ func TestDelayNeverFailsProbe(t *testing.T) {
 			d := time.Duration(random.Int64N(int64(time.Millisecond) << random.IntN(17)))
 			w.real, w.age = w.real.Add(d), w.age+time.Duration(float64(d)*rate)
 			f := &flights[random.IntN(len(flights))]
-			switch f.step++; f.step % 4 {
+			f.step++
+			switch f.step % 4 {
 			case 1:
 				f.probe = w.BeginProbe(0, w.clock.Now())
 			case 2:
@@ -330,7 +332,8 @@ func TestRevokeKeepsOtherReplies(t *testing.T) {
 	}
 	granted := node.Reply{Vote: quorum.Granted}
 	pair := []*node.Op{{Kind: node.OpAcquire, Token: "t", Reply: granted}, {Kind: node.OpRelease, Token: "t", Reply: granted}}
-	if Revoke(pair, why); pair[1].Reply.Err != why {
+	Revoke(pair, why)
+	if pair[1].Reply.Err != why {
 		t.Error("an acquire was revoked without its release")
 	}
 	if !NeedsProbe(nil) {

@@ -36,7 +36,8 @@ func TestPlacementRestores(t *testing.T) {
 			var found []Finding
 			var votes quorum.Tally
 			for _, letter := range letters {
-				switch found = append(found, findings[letter]); letter {
+				found = append(found, findings[letter])
+				switch letter {
 				case '-':
 					votes.Unknown++
 				case 'K', 'G':
@@ -51,7 +52,8 @@ func TestPlacementRestores(t *testing.T) {
 			for i := range found {
 				if p.MayRestore(number, found, votes, i) {
 					p.Restore(i)
-					if got[i] = 'x'; p.MayRestore(number, found, votes, i) {
+					got[i] = 'x'
+					if p.MayRestore(number, found, votes, i) {
 						t.Errorf("%s: one reply restores node %d twice", name, i)
 					}
 				}
@@ -69,7 +71,8 @@ func TestPlacementRepeatsRestoreOnlyUntilNextExtension(t *testing.T) {
 	if p.MayRepeat(first, 2) {
 		t.Error("a restore that was never sent may be repeated")
 	}
-	if p.Restore(2); !p.MayRepeat(first, 2) {
+	p.Restore(2)
+	if !p.MayRepeat(first, 2) {
 		t.Error("a restore may not be repeated")
 	}
 	if second := p.Begin(); p.MayRepeat(first, 2) || p.MayRepeat(second, 2) {
@@ -83,7 +86,8 @@ func TestPlacementKeepsKeyDeletedBetweenReorderedExtensions(t *testing.T) {
 	first, second := p.Begin(), p.Begin()
 	p.Record(second, []Finding{Kept, Kept, Silent})
 	found := []Finding{Kept, Vanished, Silent}
-	if p.Record(first, found); p.MayRestore(first, found, quorum.Tally{Granted: 1, Denied: 1, Unknown: 1}, 1) {
+	p.Record(first, found)
+	if p.MayRestore(first, found, quorum.Tally{Granted: 1, Denied: 1, Unknown: 1}, 1) {
 		t.Error("a deleted key was restored on a node of the anchor")
 	}
 }

@@ -431,7 +431,8 @@ func TestFairScriptRules(t *testing.T) {
 				for _, v := range []nodetest.Value{{Text: "token", Until: w.now.UnixMilli() + 1000}, {List: true}, {Text: roster.QueueHeader + "50\n"}} {
 					w.put(key, v)
 					for _, op := range everyFairOp() {
-						if w.send(op); w.model[key] != v {
+						w.send(op)
+						if w.model[key] != v {
 							w.fail(key, w.model[key], v)
 						}
 					}

@@ -191,7 +191,8 @@ func serveDNS(conn net.Conn) {
 	const typeA = 1
 	ips, code := []string(nil), byte(noSuchName)
 	if h, ok := hosts.Load(strings.Join(labels, ".")); ok {
-		if ips, code = (*h.(*host).answer.Load())(); kind == typeA {
+		ips, code = (*h.(*host).answer.Load())()
+		if kind == typeA {
 			h.(*host).lookups.Add(1)
 		}
 	}

@@ -185,7 +185,8 @@ func (p *process) keepBusy() (stop func() error) {
 	worker.Go(func() {
 		for !done.Load() {
 			lease, err := p.TryAcquire(p.t.Context(), "busy")
-			if failures = errors.Join(failures, err); err == nil {
+			failures = errors.Join(failures, err)
+			if err == nil {
 				lease.Release(p.t.Context()) // a move loses the key
 			}
 		}

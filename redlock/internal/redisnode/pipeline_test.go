@@ -25,7 +25,8 @@ type tornSocket struct {
 }
 
 func (s *tornSocket) Write(b []byte) (int, error) {
-	if s.requests++; s.requests == 2 {
+	s.requests++
+	if s.requests == 2 {
 		return len(b) / 2, os.ErrDeadlineExceeded
 	}
 	return len(b), nil

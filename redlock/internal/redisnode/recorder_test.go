@@ -36,7 +36,8 @@ func TestHandshakeIsNotInApplicationMetrics(t *testing.T) {
 	if n := r.failures.Load(); n > 0 {
 		t.Errorf("the application's recorder saw %d failures", n)
 	}
-	if c.ClientID(t.Context()); r.failures.Load() == 0 {
+	c.ClientID(t.Context())
+	if r.failures.Load() == 0 {
 		t.Error("the recorder missed a failure of the application's own client")
 	}
 }

@@ -90,7 +90,8 @@ func TestContendersFindBlocker(t *testing.T) {
 		learn(&c, test.attempts)
 		state := func(i int) byte { return test.states[(i-first+5)%5] }
 		got, ok := c.Blocker(5, func(i int) bool { return state(i) != 'x' }, func(i int) bool { return state(i) == '.' })
-		if got = (got - first + 5) % 5; !ok {
+		got = (got - first + 5) % 5
+		if !ok {
 			got = none
 		}
 		if got != test.want {

@@ -20,11 +20,13 @@ func TestStreakIsBounded(t *testing.T) {
 		}
 		r = r.next(clk.Now(), 1, 5)
 		time.Sleep(maxQuietStreak - time.Nanosecond)
-		if r.last = clk.Now(); r.shouldYield(clk.Now()) {
+		r.last = clk.Now()
+		if r.shouldYield(clk.Now()) {
 			t.Error("uncontended streak yields before its time limit")
 		}
 		time.Sleep(time.Nanosecond)
-		if r.last = clk.Now(); !r.shouldYield(clk.Now()) {
+		r.last = clk.Now()
+		if !r.shouldYield(clk.Now()) {
 			t.Error("uncontended streak does not yield at its time limit")
 		}
 		time.Sleep(maxQuietStreak)

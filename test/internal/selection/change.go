@@ -30,7 +30,8 @@ func ChangeSince(ctx context.Context, base string) (*Change, error) {
 		return nil, err
 	}
 	for entry := range slices.Chunk(splitNames(diff), 2) { // a status and a name
-		if c.Files = append(c.Files, entry[1]); entry[0] == "A" {
+		c.Files = append(c.Files, entry[1])
+		if entry[0] == "A" {
 			c.added = append(c.added, entry[1])
 		}
 	}

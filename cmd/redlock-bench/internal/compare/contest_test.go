@@ -44,7 +44,8 @@ func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := 0
 	r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
-		if done++; done == 3 {
+		done++
+		if done == 3 {
 			cancel()
 			return figures{}, ctx.Err()
 		}

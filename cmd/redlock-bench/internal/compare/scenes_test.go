@@ -23,7 +23,8 @@ func TestSingleRunsOnlyUncontendedUnlessNamed(t *testing.T) {
 				got = append(got, sc.Mode)
 			}
 		}
-		if got = slices.Compact(got); !slices.Equal(got, want) {
+		got = slices.Compact(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("%q: runs in modes %q, want %q", args, got, want)
 		}
 	}

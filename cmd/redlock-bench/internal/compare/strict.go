@@ -76,7 +76,8 @@ func (r comparison) strictTables() []output.Table {
 		for _, m := range strictMetrics {
 			cell := cli.NoValue
 			if q, ok := c.Ratios[m[1]]; ok {
-				if cell = fmt.Sprintf("%.3f×", q.Median); q.High > 0 {
+				cell = fmt.Sprintf("%.3f×", q.Median)
+				if q.High > 0 {
 					cell += fmt.Sprintf(" (%.2f–%.2f)", q.Low, q.High)
 				}
 			}

@@ -54,7 +54,8 @@ func (m *meter) lockNewKeys(ctx context.Context) {
 func (m *meter) record(asked, now time.Time, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.err = err; err == nil {
+	m.err = err
+	if err == nil {
 		m.pause = max(m.pause, now.Sub(m.granted))
 		m.granted, m.asked = now, asked
 		m.grants++
@@ -119,7 +120,8 @@ func measure(t testing.TB, e event, with times, libs []library) map[string]resul
 	defer cancel()
 
 	d := &deployment{times: with}
-	if e.start(ctx, t, d); e.fault != nil {
+	e.start(ctx, t, d)
+	if e.fault != nil {
 		d.provision(ctx, t)
 	}
 	var meters []*meter
@@ -155,7 +157,8 @@ func measure(t testing.TB, e event, with times, libs []library) map[string]resul
 			d.checkRefused(ctx, t)
 			continue
 		}
-		if m.awaitGrant(ctx, t, settled); e.fault != nil {
+		m.awaitGrant(ctx, t, settled)
+		if e.fault != nil {
 			m.awaitRival(ctx, t, time.Now())
 		}
 	}

@@ -47,7 +47,8 @@ func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.C
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(func() {
-		if cancel(); errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		cancel()
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			t.Errorf("timed out waiting for output %q followed by a grant", words)
 		}
 	})

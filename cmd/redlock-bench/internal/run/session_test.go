@@ -152,7 +152,8 @@ type pausingLocker struct {
 }
 
 func (p *pausingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
-	if p.calls++; p.calls == p.pauseAt {
+	p.calls++
+	if p.calls == p.pauseAt {
 		for _, n := range p.nodes {
 			if err := n.Pause(ctx); err != nil {
 				p.t.Error(err)

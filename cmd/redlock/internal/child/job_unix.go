@@ -80,7 +80,10 @@ func (j *job) run(changes <-chan syscall.WaitStatus) {
 			if status.Exited() || status.Signaled() {
 				j.finish(status)
 				orphaned = time.After(stopGrace) // nested shells exit at about the same time
-			} else if cause = j.handleStop(stopSignal(status)); cause != 0 {
+				continue
+			}
+			cause = j.handleStop(stopSignal(status))
+			if cause != 0 {
 				suspend = time.After(stopGrace)
 			}
 		case <-orphaned:
@@ -131,7 +134,8 @@ func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
 	switch {
 	case j.terminal == nil:
 	case sig == syscall.SIGTTIN || sig == syscall.SIGTTOU:
-		if j.wanted = true; j.terminal.foreground() != ownGroup() {
+		j.wanted = true
+		if j.terminal.foreground() != ownGroup() {
 			return sig // as for any background job
 		}
 		j.resume()

@@ -42,11 +42,13 @@ func TestStoppedCommandStaysStoppedUnlessAllowed(t *testing.T) {
 		t.Error("SIGCONT resumed the command")
 	}
 	go func() { allowed <- 0 }()
-	if p.Signal(syscall.SIGWINCH); !isStopped() {
+	p.Signal(syscall.SIGWINCH)
+	if !isStopped() {
 		t.Error("Signal resumed the command")
 	}
 	close(allowed)
-	if p.Kill(); (<-p.Exited()).Code != 137 {
+	p.Kill()
+	if (<-p.Exited()).Code != 137 {
 		t.Error("the command was not killed")
 	}
 }

@@ -54,7 +54,8 @@ func Start(c Command) (*Process, error) {
 		if err == nil && c.Guardian != nil {
 			c.Guardian.inform(cmd.Process.Pid, c.TimeLeft)
 		}
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			reap(cmd.Process.Pid, changes)
 		}
 	}()
@@ -83,7 +84,8 @@ func reap(pid int, changes chan<- syscall.WaitStatus) {
 		case err != nil:
 			return
 		case who == pid:
-			if changes <- status; status.Exited() || status.Signaled() {
+			changes <- status
+			if status.Exited() || status.Signaled() {
 				pid = 0 // the ID may be reused
 			}
 		}

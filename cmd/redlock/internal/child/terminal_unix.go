@@ -82,7 +82,8 @@ func (t *terminal) reclaim(isBorrower func(group int) bool) bool {
 	if !t.isLent() {
 		return false
 	}
-	if t.lent = false; !isBorrower(t.foreground()) {
+	t.lent = false
+	if !isBorrower(t.foreground()) {
 		return false
 	}
 	return unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup()) == nil

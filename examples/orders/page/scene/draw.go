@@ -113,7 +113,8 @@ func (d *drawing) right() float64 { return d.width - margin }
 func (d *drawing) axis() {
 	step := 1.0
 	for _, s := range []float64{1, 2, 5, 10} {
-		if step = s; d.pic.PerSecond*s >= 38 {
+		step = s
+		if d.pic.PerSecond*s >= 38 {
 			break
 		}
 	}

@@ -65,7 +65,8 @@ func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, er
 		life = time.Hour
 	}
 	l := &fakeLease{FakeLocker: f, key: key, ends: time.Now().Add(life)}
-	if f.leases++; f.NextFence != nil {
+	f.leases++
+	if f.NextFence != nil {
 		l.fence = f.NextFence(f.leases)
 	}
 	l.ctx, l.stop = context.WithDeadlineCause(context.Background(), l.ends, redlock.ErrLost)
