@@ -126,12 +126,12 @@ func TestLeasesEndBeforeTheirReleasesAreSent(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
-		keys := numberedKeys(4 * batchSize)
-		idle, err := l.AcquireAll(t.Context(), keys[:2*batchSize])
+		keys := numberedKeys(4 * chunkSize)
+		idle, err := l.AcquireAll(t.Context(), keys[:2*chunkSize])
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = l.DoAll(t.Context(), keys[2*batchSize:], func(context.Context, Leases) error {
+		err = l.DoAll(t.Context(), keys[2*chunkSize:], func(context.Context, Leases) error {
 			delayReplies(mem, 100*time.Millisecond)
 			time.AfterFunc(time.Millisecond, func() { l.Close(t.Context()) })
 			time.AfterFunc(2*time.Millisecond, func() {
