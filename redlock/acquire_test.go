@@ -662,7 +662,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 			checkLeaseLifecycle(t, l, rival, key)
 		}
 		synctest.Wait()
-		// Send all the keys in one flight.
+		// Send all the keys in one batch.
 		c := dialConn(t, nodes[0], connLimit)
 		for _, kind := range []OpKind{OpAcquire, OpExtend, OpRelease} {
 			var ops []Op
@@ -671,7 +671,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 			}
 			for _, op := range mustSend(t, c, ops...) {
 				if op.Reply.Vote != quorum.Granted {
-					t.Errorf("%v of %.40q: %s", kind, op.Key, formatReplies(flightOf(*op)))
+					t.Errorf("%v of %.40q: %s", kind, op.Key, formatReplies(batchOf(*op)))
 				}
 			}
 		}
@@ -683,7 +683,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 }
 
 // A key that is not a string counts as held. It is never overwritten or
-// deleted, and does not affect the other keys in its flight.
+// deleted, and does not affect the other keys in its batch.
 func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 	for _, version := range []string{"7.0.15", "6.2.14"} {
 		t.Run(version, func(t *testing.T) {
@@ -698,15 +698,15 @@ func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 				}
 				cycle(t, l, "k")
 				c := dialConn(t, nodes[0], connLimit)
-				flight := mustSend(t, c,
+				batch := mustSend(t, c,
 					acquireOp("a", "t", time.Minute), acquireOp("list", "t", time.Minute), acquireOp("b", "t", time.Minute),
 					extendOp("a", "t", time.Hour), extendOp("list", "t", time.Hour), extendOp("b", "t", time.Hour),
 					inspectOp("list"))
-				if got, want := formatReplies(flight), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
+				if got, want := formatReplies(batch), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
 					t.Errorf("got replies %s, want %s", got, want)
 				}
-				flight = mustSend(t, c, releaseOp("a", "t"), releaseOp("list", "t"), releaseOp("b", "t"))
-				if got, want := formatReplies(flight), "granted denied granted"; got != want {
+				batch = mustSend(t, c, releaseOp("a", "t"), releaseOp("list", "t"), releaseOp("b", "t"))
+				if got, want := formatReplies(batch), "granted denied granted"; got != want {
 					t.Errorf("got replies %s, want %s", got, want)
 				}
 				synctest.Wait()

@@ -34,8 +34,8 @@ func (w grantingConn) Kill(context.Context, int64) error { return nil }
 
 func (w grantingConn) Close() error { return nil }
 
-func (w grantingConn) Send(_ context.Context, flight []*Op) error {
-	for _, op := range flight {
+func (w grantingConn) Send(_ context.Context, batch []*Op) error {
+	for _, op := range batch {
 		op.Reply = Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil
@@ -124,8 +124,8 @@ func BenchmarkWire(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				for _, flight := range [][]*Op{acquires, releases} {
-					if err := conn.Send(b.Context(), flight); err != nil {
+				for _, batch := range [][]*Op{acquires, releases} {
+					if err := conn.Send(b.Context(), batch); err != nil {
 						b.Fatal(err)
 					}
 				}

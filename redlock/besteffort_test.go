@@ -211,17 +211,17 @@ func TestBestEffortResendsReleaseWithRedirectedAcquire(t *testing.T) {
 	conn := dialConn(t, nodes[0], connLimit)
 	mustSend(t, conn, releaseOp("k", "token")) // loads the script
 	servers[0].demote(t, servers[1])
-	flight := flightOf(acquireOp("k", "token", time.Minute), releaseOp("k", "token"))
-	err = conn.Send(t.Context(), flight)
-	for _, op := range flight {
+	batch := batchOf(acquireOp("k", "token", time.Minute), releaseOp("k", "token"))
+	err = conn.Send(t.Context(), batch)
+	for _, op := range batch {
 		if op.Reply.Vote != quorum.Unknown || err == nil || !errors.Is(err, op.Reply.Err) {
 			t.Errorf("%v: got %+v, want the connection's error, %v", op.Kind, op.Reply, err)
 		}
 	}
-	// A distant node may have more flights under way.
-	later := flightOf(releaseOp("other", "token"))
+	// A distant node may have more batches under way.
+	later := batchOf(releaseOp("other", "token"))
 	conn.Send(t.Context(), later)
-	if !flight[1].Reply.Nothing || !later[0].Reply.Nothing {
-		t.Errorf("got %+v and %+v, want releases that had no effect", flight[1].Reply, later[0].Reply)
+	if !batch[1].Reply.Nothing || !later[0].Reply.Nothing {
+		t.Errorf("got %+v and %+v, want releases that had no effect", batch[1].Reply, later[0].Reply)
 	}
 }

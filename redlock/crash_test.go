@@ -129,30 +129,30 @@ func victim(settings []string) {
 	}
 }
 
-// A flightTimeoutNode is a Node that closes its connection if a flight takes
+// A batchTimeoutNode is a Node that closes its connection if a batch takes
 // longer than limit, which forces frequent reconnects.
-type flightTimeoutNode struct {
+type batchTimeoutNode struct {
 	Node
 	limit time.Duration
 	conns *atomic.Int64
 	kills *atomic.Int64 // successful kills of earlier connections
 }
 
-func (n flightTimeoutNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (n batchTimeoutNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := n.Node.Connect(ctx, limit)
 	if err != nil {
 		return nil, err
 	}
 	n.conns.Add(1)
-	return flightTimeoutConn{c, n}, nil
+	return batchTimeoutConn{c, n}, nil
 }
 
-type flightTimeoutConn struct {
+type batchTimeoutConn struct {
 	Conn
-	of flightTimeoutNode
+	of batchTimeoutNode
 }
 
-func (c flightTimeoutConn) Kill(ctx context.Context, id int64) error {
+func (c batchTimeoutConn) Kill(ctx context.Context, id int64) error {
 	err := c.Conn.Kill(ctx, id)
 	if err == nil {
 		c.of.kills.Add(1)
@@ -160,9 +160,9 @@ func (c flightTimeoutConn) Kill(ctx context.Context, id int64) error {
 	return err
 }
 
-func (c flightTimeoutConn) Send(ctx context.Context, flight []*Op) error {
+func (c batchTimeoutConn) Send(ctx context.Context, batch []*Op) error {
 	defer time.AfterFunc(c.of.limit, func() { c.Conn.Close() }).Stop()
-	return c.Conn.Send(ctx, flight)
+	return c.Conn.Send(ctx, batch)
 }
 
 // With random server pauses and network delays, an acquire can execute long
@@ -244,7 +244,7 @@ func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomSt
 	}
 	_, nodes := memNodes(3)
 	var conns, kills atomic.Int64
-	nodes[0] = flightTimeoutNode{node, 20 * time.Millisecond, &conns, &kills}
+	nodes[0] = batchTimeoutNode{node, 20 * time.Millisecond, &conns, &kills}
 	cfg := realServerConfig()
 	cfg.NodeTimeout = 50 * time.Millisecond // determines the lane's stall threshold; the in-memory nodes reply immediately
 	l, err := New(nodes, cfg)

@@ -25,19 +25,19 @@ type distantNode struct {
 }
 
 // outstanding counts what a node has yet to answer.
-type outstanding struct{ flights, operations int }
+type outstanding struct{ batches, operations int }
 
 func (n *distantNode) Connect(context.Context, time.Duration) (Conn, error) {
 	return distantConn{"distant", n}, nil
 }
 
 // add changes the node's load, and returns its peak.
-func (n *distantNode) add(flights, operations int) outstanding {
+func (n *distantNode) add(batches, operations int) outstanding {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.current.flights += flights
+	n.current.batches += batches
 	n.current.operations += operations
-	n.peak.flights = max(n.peak.flights, n.current.flights)
+	n.peak.batches = max(n.peak.batches, n.current.batches)
 	n.peak.operations = max(n.peak.operations, n.current.operations)
 	return n.peak
 }
@@ -53,14 +53,14 @@ func (c distantConn) Peer() Peer {
 	return p
 }
 
-// Gather lets all simultaneous calls join one flight.
+// Gather lets all simultaneous calls join one batch.
 func (distantConn) Gather() { time.Sleep(time.Nanosecond) }
 
-func (c distantConn) Send(ctx context.Context, flight []*Op) error {
-	c.node.add(1, len(flight))
-	defer c.node.add(-1, -len(flight))
+func (c distantConn) Send(ctx context.Context, batch []*Op) error {
+	c.node.add(1, len(batch))
+	defer c.node.add(-1, -len(batch))
 	time.Sleep(c.node.roundTrip)
-	return c.grantingConn.Send(ctx, flight)
+	return c.grantingConn.Send(ctx, batch)
 }
 
 // newDistantLocker returns a connected Locker and its only node.
@@ -119,8 +119,8 @@ func TestRandomArrivalsTakeOneRoundTrip(t *testing.T) {
 	}
 }
 
-// A full flight makes this node seem nearby. Smaller flights must correct that.
-func TestFlightsOverlapAgainAfterBurst(t *testing.T) {
+// A full batch makes this node seem nearby. Smaller batches must correct that.
+func TestBatchesOverlapAgainAfterBurst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const roundTrip = 3 * time.Millisecond
 		l, _ := newDistantLocker(t, roundTrip)
@@ -129,13 +129,13 @@ func TestFlightsOverlapAgainAfterBurst(t *testing.T) {
 	})
 }
 
-func TestOutstandingFlightsAreBounded(t *testing.T) {
+func TestOutstandingBatchesAreBounded(t *testing.T) {
 	for roundTrip, want := range map[time.Duration]int{400 * time.Microsecond: 1, 100 * time.Millisecond: 32} {
 		bubble.Test(t, func(t *testing.T) {
 			l, n := newDistantLocker(t, roundTrip)
 			lockAtRandom(t, l, 500, roundTrip/100)
-			if got := n.add(0, 0).flights; got != want {
-				t.Errorf("%v away: got a peak of %d flights, want %d", roundTrip, got, want)
+			if got := n.add(0, 0).batches; got != want {
+				t.Errorf("%v away: got a peak of %d batches, want %d", roundTrip, got, want)
 			}
 		})
 	}
@@ -145,7 +145,7 @@ func TestOutstandingOperationsAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, n := newDistantLocker(t, 70*time.Millisecond)
 		var early sync.WaitGroup
-		early.Go(func() { l.Inspect(t.Context(), "early") }) // leaves room for only part of a flight
+		early.Go(func() { l.Inspect(t.Context(), "early") }) // leaves room for only part of a batch
 		time.Sleep(time.Millisecond)
 		lockAtRandom(t, l, 3000, 0)
 		early.Wait()
@@ -155,7 +155,7 @@ func TestOutstandingOperationsAreBounded(t *testing.T) {
 	})
 }
 
-func TestNearbyFlightStartsNoGoroutine(t *testing.T) {
+func TestNearbyBatchStartsNoGoroutine(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, _ := newDistantLocker(t, 400*time.Microsecond)
 		started := func() int {
@@ -165,13 +165,13 @@ func TestNearbyFlightStartsNoGoroutine(t *testing.T) {
 		}
 		before := started()
 		go l.Inspect(t.Context(), "k")
-		if during := started(); during > before || flightGoroutines() != 1 {
-			t.Errorf("got %d more goroutines for %d flights, want none for one", during-before, flightGoroutines())
+		if during := started(); during > before || batchGoroutines() != 1 {
+			t.Errorf("got %d more goroutines for %d batches, want none for one", during-before, batchGoroutines())
 		}
 	})
 }
 
-func TestOnlyOutstandingFlightsHaveGoroutines(t *testing.T) {
+func TestOnlyOutstandingBatchesHaveGoroutines(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, _ := newDistantLocker(t, 70*time.Millisecond)
 		var calls sync.WaitGroup
@@ -179,11 +179,11 @@ func TestOnlyOutstandingFlightsHaveGoroutines(t *testing.T) {
 			calls.Go(func() { l.Inspect(t.Context(), fmt.Sprint(i)) })
 			time.Sleep(time.Millisecond)
 		}
-		during := flightGoroutines()
+		during := batchGoroutines()
 		calls.Wait()
 		synctest.Wait()
-		if after := flightGoroutines(); during != 10 || after != 0 {
-			t.Errorf("got %d goroutines during 10 flights, and %d afterward", during, after)
+		if after := batchGoroutines(); during != 10 || after != 0 {
+			t.Errorf("got %d goroutines during 10 batches, and %d afterward", during, after)
 		}
 	})
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -318,7 +318,7 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 				}
 				s.do(t, args...)
 			}
-			tokens, user := &flighttest.Issuer{Current: auth.NewBasicCredentials("first", "pw")}, "first"
+			tokens, user := &batchtest.Issuer{Current: auth.NewBasicCredentials("first", "pw")}, "first"
 			var subscription atomic.Pointer[mutableConn]
 			s.options.StreamingCredentialsProvider = tokens
 			s.options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {

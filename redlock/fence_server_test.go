@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
@@ -53,7 +53,7 @@ func TestFencingWorksOnAllServerKinds(t *testing.T) {
 			if n := len(s.keys(t)); n != 4+32 {
 				t.Errorf("got %d counters, want 36", n)
 			}
-			flighttest.CheckFenced(t, dialConn(t, s.node(), hangTimeout), lane.MaxFlight, func(key string) string { return s.do(t, "get", key).(string) })
+			batchtest.CheckFenced(t, dialConn(t, s.node(), hangTimeout), lane.MaxBatchSize, func(key string) string { return s.do(t, "get", key).(string) })
 		})
 	}
 }
@@ -371,13 +371,13 @@ type stampCounterConn struct {
 	count *atomic.Int64
 }
 
-func (c stampCounterConn) Send(ctx context.Context, flight []*Op) error {
-	for _, op := range flight {
+func (c stampCounterConn) Send(ctx context.Context, batch []*Op) error {
+	for _, op := range batch {
 		if op.Kind == OpStamp {
 			c.count.Add(1)
 		}
 	}
-	return c.Conn.Send(ctx, flight)
+	return c.Conn.Send(ctx, batch)
 }
 
 // A script call takes its key layout from its first operation, so fenced and

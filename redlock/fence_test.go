@@ -771,9 +771,9 @@ func (n unfencedNode) Connect(ctx context.Context, limit time.Duration) (Conn, e
 
 type unfencedConn struct{ Conn }
 
-func (c unfencedConn) Send(ctx context.Context, flight []*Op) error {
-	err := c.Conn.Send(ctx, flight)
-	for _, op := range flight {
+func (c unfencedConn) Send(ctx context.Context, batch []*Op) error {
+	err := c.Conn.Send(ctx, batch)
+	for _, op := range batch {
 		op.Reply.Fence = 0
 	}
 	return err

@@ -41,7 +41,7 @@ func TestNodeThatBecomesSlowTakesOneRoundTrip(t *testing.T) {
 }
 
 // A health check makes TCP repeat a lost packet. So would a call, but it cannot be withdrawn.
-func TestOnlyHealthChecksFollowUnexpectedlyLateFlight(t *testing.T) {
+func TestOnlyHealthChecksFollowUnexpectedlyLateBatch(t *testing.T) {
 	for custom, want := range map[bool][]int{false: {1, 2, 3, 4, 4, 4}, true: {1, 1, 1, 1, 1, 1}} {
 		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -107,11 +107,11 @@ func TestCallsThatFollowDoNotDelayOthers(t *testing.T) {
 	})
 }
 
-// A pipelinedNode seems nearby, and passes its flights to send.
+// A pipelinedNode seems nearby, and passes its batches to send.
 type pipelinedNode struct {
 	grantingNode
-	send    func(flight []*Op) error
-	writing atomic.Bool // its connections decline further flights
+	send    func(batch []*Op) error
+	writing atomic.Bool // its connections decline further batches
 	conns   atomic.Int32
 }
 
@@ -120,7 +120,7 @@ type pipelinedConn struct {
 	node *pipelinedNode
 }
 
-func newPipelinedNode(send func(flight []*Op) error) *pipelinedNode {
+func newPipelinedNode(send func(batch []*Op) error) *pipelinedNode {
 	return &pipelinedNode{grantingNode: "pipelined", send: send}
 }
 
@@ -131,19 +131,19 @@ func (n *pipelinedNode) Connect(context.Context, time.Duration) (Conn, error) {
 
 func (c pipelinedConn) Pipelines() bool { return !c.node.writing.Load() }
 
-func (c pipelinedConn) Send(ctx context.Context, flight []*Op) error {
-	c.grantingConn.Send(ctx, flight)
-	return c.node.send(flight)
+func (c pipelinedConn) Send(ctx context.Context, batch []*Op) error {
+	c.grantingConn.Send(ctx, batch)
+	return c.node.send(batch)
 }
 
-// newMeteredLocker returns a Locker on one node, whose flights take the time that delay
+// newMeteredLocker returns a Locker on one node, whose batches take the time that delay
 // returns. load records their peak.
-func newMeteredLocker(t *testing.T, delay func(flight []*Op) time.Duration) (l *Locker, n *pipelinedNode, load *distantNode) {
+func newMeteredLocker(t *testing.T, delay func(batch []*Op) time.Duration) (l *Locker, n *pipelinedNode, load *distantNode) {
 	load = new(distantNode)
-	n = newPipelinedNode(func(flight []*Op) error {
-		load.add(1, len(flight))
-		defer load.add(-1, -len(flight))
-		time.Sleep(delay(flight))
+	n = newPipelinedNode(func(batch []*Op) error {
+		load.add(1, len(batch))
+		defer load.add(-1, -len(batch))
+		time.Sleep(delay(batch))
 		return nil
 	})
 	l = newLocker(t, []Node{n}, Config{})
@@ -151,17 +151,17 @@ func newMeteredLocker(t *testing.T, delay func(flight []*Op) time.Duration) (l *
 	return l, n, load
 }
 
-func TestFlightsToSlowNodeHaveBoundedRate(t *testing.T) {
+func TestBatchesToSlowNodeHaveBoundedRate(t *testing.T) {
 	for latency, gap := range map[time.Duration]time.Duration{
-		10 * time.Millisecond:  10 * time.Millisecond, // further flights would save too little
+		10 * time.Millisecond:  10 * time.Millisecond, // further batches would save too little
 		40 * time.Millisecond:  5 * time.Millisecond,
 		160 * time.Millisecond: 10 * time.Millisecond,
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			l, _, load := newMeteredLocker(t, func([]*Op) time.Duration { return latency })
 			lockAtRandom(t, l, 2000, 500*time.Microsecond)
-			if got, want := load.add(0, 0).flights, int(latency/gap); got < want || got > want+1 {
-				t.Errorf("%v per flight: got a peak of %d flights, want about %d", latency, got, want)
+			if got, want := load.add(0, 0).batches, int(latency/gap); got < want || got > want+1 {
+				t.Errorf("%v per batch: got a peak of %d batches, want about %d", latency, got, want)
 			}
 		})
 	}
@@ -172,17 +172,17 @@ func TestNoCallFollowsUnfinishedWrite(t *testing.T) {
 		l, n, load := newMeteredLocker(t, func([]*Op) time.Duration { return 40 * time.Millisecond })
 		n.writing.Store(true)
 		lockAtRandom(t, l, 100, time.Millisecond)
-		if got := load.add(0, 0).flights; got != 1 {
-			t.Errorf("got a peak of %d flights, want 1", got)
+		if got := load.add(0, 0).batches; got != 1 {
+			t.Errorf("got a peak of %d batches, want 1", got)
 		}
 	})
 }
 
 func TestLoadOnSlowNodeGrowsOnlyIfLatencyDoesNot(t *testing.T) {
-	const fullFlight = 220 * time.Millisecond // a reply is overdue after 250 ms
+	const fullBatch = 220 * time.Millisecond // a reply is overdue after 250 ms
 	t.Run("delay", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
-			l, _, load := newMeteredLocker(t, func([]*Op) time.Duration { return fullFlight })
+			l, _, load := newMeteredLocker(t, func([]*Op) time.Duration { return fullBatch })
 			lockAtRandom(t, l, 10000, 200*time.Microsecond)
 			if got := load.add(0, 0).operations; got != lane.MaxOutstanding {
 				t.Errorf("got a peak of %d operations, want %d", got, lane.MaxOutstanding)
@@ -193,16 +193,16 @@ func TestLoadOnSlowNodeGrowsOnlyIfLatencyDoesNot(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			var mu sync.Mutex // guards busyUntil
 			var busyUntil time.Time
-			l, n, load := newMeteredLocker(t, func(flight []*Op) time.Duration {
+			l, n, load := newMeteredLocker(t, func(batch []*Op) time.Duration {
 				mu.Lock()
 				defer mu.Unlock()
-				delay := max(0, time.Until(busyUntil)) + fullFlight*time.Duration(len(flight))/lane.MaxFlight
+				delay := max(0, time.Until(busyUntil)) + fullBatch*time.Duration(len(batch))/lane.MaxBatchSize
 				busyUntil = time.Now().Add(delay)
 				return delay
 			})
 			lockAtRandom(t, l, 4000, 100*time.Microsecond)
-			if got := load.add(0, 0).operations; got > 3*lane.MaxFlight || n.conns.Load() != 1 {
-				t.Errorf("got a peak of %d operations on %d connections, want at most %d on one", got, n.conns.Load(), 3*lane.MaxFlight)
+			if got := load.add(0, 0).operations; got > 3*lane.MaxBatchSize || n.conns.Load() != 1 {
+				t.Errorf("got a peak of %d operations on %d connections, want at most %d on one", got, n.conns.Load(), 3*lane.MaxBatchSize)
 			}
 		})
 	})
@@ -260,7 +260,7 @@ func (c laggingConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// A flight waits for another's write. If that stopped virtual time, this test would hang.
+// A batch waits for another's write. If that stopped virtual time, this test would hang.
 func TestDialerMayAddDelayInBubble(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := respOptions(newRespServer(t, respfake.Options{}), 0)
@@ -282,14 +282,14 @@ type slowReceiver time.Duration
 
 func (d slowReceiver) Deliver(int, *Reply, clock.Instant) { time.Sleep(time.Duration(d)) }
 
-// A flight can fail while its connection still works, as when a marker's probe fails.
+// A batch can fail while its connection still works, as when a marker's probe fails.
 func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards ran
 		var ran []OpKind  // on the key "k"
-		l := runLane(t, newPipelinedNode(func(flight []*Op) (err error) {
+		l := runLane(t, newPipelinedNode(func(batch []*Op) (err error) {
 			mu.Lock()
-			for _, op := range flight {
+			for _, op := range batch {
 				if op.Key != "k" {
 					continue
 				}

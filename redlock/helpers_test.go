@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
@@ -35,7 +35,7 @@ func memNodes(n int) ([]*nodetest.Node, []Node) {
 }
 
 // makeCustom makes lanes that connect later treat the nodes like custom ones, on which no
-// call follows a late flight.
+// call follows a late batch.
 func makeCustom(mem ...*nodetest.Node) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Custom = true })
@@ -224,34 +224,34 @@ func formatErrorTree(err error) string {
 	return all
 }
 
-// Helpers for sending a single flight (a batch of operations), shared with the
+// Helpers for sending a single batch, shared with the
 // tests of package redisnode.
 var (
-	dialConn      = flighttest.Connect
-	mustSend      = flighttest.Send
-	flightOf      = flighttest.Of
-	formatReplies = flighttest.FormatReplies
-	acquireOp     = flighttest.Acquire
-	extendOp      = flighttest.Extend
-	inspectOp     = flighttest.Inspect
-	releaseOp     = flighttest.Release
+	dialConn      = batchtest.Connect
+	mustSend      = batchtest.Send
+	batchOf       = batchtest.Of
+	formatReplies = batchtest.FormatReplies
+	acquireOp     = batchtest.Acquire
+	extendOp      = batchtest.Extend
+	inspectOp     = batchtest.Inspect
+	releaseOp     = batchtest.Release
 )
 
 // Helpers for in-memory Redis servers, also shared with those tests.
 var (
-	respOptions   = flighttest.FakeOptions
-	newRespClient = flighttest.FakeClient
-	flushScripts  = flighttest.FlushScripts
-	keysOn        = flighttest.KeysOn
-	tokenOn       = flighttest.TokenOn
+	respOptions   = batchtest.FakeOptions
+	newRespClient = batchtest.FakeClient
+	flushScripts  = batchtest.FlushScripts
+	keysOn        = batchtest.KeysOn
+	tokenOn       = batchtest.TokenOn
 	errorReplies  = respfake.ErrorReplies
 )
 
-const connLimit = flighttest.Limit
+const connLimit = batchtest.Limit
 
 // hangTimeout is the timeout for operations on real servers. It is only meant to
 // detect hangs, not to test latency.
-const hangTimeout = flighttest.HangTimeout
+const hangTimeout = batchtest.HangTimeout
 
 // realServerConfig returns a Config for real servers, with timeouts long enough for a
 // heavily loaded machine.
@@ -271,7 +271,7 @@ type realServer struct {
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
 	s := redisproc.StartForTest(t, o).Server
-	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, flighttest.Admin(t, s.Addr())}
+	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, batchtest.Admin(t, s.Addr())}
 }
 
 // startServers starts n servers with default options.
@@ -301,13 +301,13 @@ func proxyTo(t testing.TB, s *realServer) *redisproc.Proxy {
 // do runs a command on the admin client and fails the test on error.
 func (s *realServer) do(t testing.TB, args ...any) any {
 	t.Helper()
-	return flighttest.Do(t, s.admin, args...)
+	return batchtest.Do(t, s.admin, args...)
 }
 
 // keys returns all keys in the database that s.options selects.
 func (s *realServer) keys(t testing.TB) []string {
 	t.Helper()
-	return flighttest.Keys(t, s.admin, s.options.DB)
+	return batchtest.Keys(t, s.admin, s.options.DB)
 }
 
 // conns counts the server's connections, excluding the admin client's.
@@ -350,7 +350,7 @@ func serverVersion(t testing.TB) int {
 // newRespServer returns an in-memory Redis server with Go versions of the lock
 // scripts, for use in a synctest bubble. It is closed when the test ends.
 func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
-	return flighttest.FakeServer(t, o, func(kind OpKind) string { return redisnode.Scripts[kind].Source })
+	return batchtest.FakeServer(t, o, func(kind OpKind) string { return redisnode.Scripts[kind].Source })
 }
 
 // respNodes returns n in-memory Redis servers and a Node for each.

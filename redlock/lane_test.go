@@ -91,7 +91,7 @@ func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 		if hung > healthy {
 			t.Errorf("%d goroutines with a hung node, %d without", hung, healthy)
 		}
-		if queued, due, _ := laneBacklog(laneOf(l, 0)); queued > 0 || due > lane.MaxFlight {
+		if queued, due, _ := laneBacklog(laneOf(l, 0)); queued > 0 || due > lane.MaxBatchSize {
 			t.Errorf("%d calls queued and %d releases pending on the hung node", queued, due)
 		}
 	})
@@ -184,7 +184,7 @@ func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 				var leases []*Lease
-				for i := range lane.MaxFlight + 72 { // more than fit in a flight
+				for i := range lane.MaxBatchSize + 72 { // more than fit in a batch
 					lease, err := l.TryAcquire(t.Context(), fmt.Sprint("k", i))
 					if err != nil {
 						t.Fatal(err)
@@ -199,8 +199,8 @@ func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 					}
 				}
 				time.Sleep(3 * time.Second)
-				if left := len(mem[0].Keys()); left != lane.MaxFlight+72 {
-					t.Fatalf("%d keys during the outage, want %d", left, lane.MaxFlight+72)
+				if left := len(mem[0].Keys()); left != lane.MaxBatchSize+72 {
+					t.Fatalf("%d keys during the outage, want %d", left, lane.MaxBatchSize+72)
 				}
 				end()
 				time.Sleep(1500 * time.Millisecond)
@@ -259,7 +259,7 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 		if l.nodes.WasMet(0) {
 			t.Fatal("setup: the lane is no longer connecting")
 		}
-		if queued, _, _ := laneBacklog(laneOf(l, 0)); queued > 4*lane.MaxFlight {
+		if queued, _, _ := laneBacklog(laneOf(l, 0)); queued > 4*lane.MaxBatchSize {
 			t.Errorf("%d calls queued, all of them withdrawn", queued)
 		}
 	})
@@ -361,9 +361,9 @@ func TestLaneKeepsIdleConnectionAndDetectsClose(t *testing.T) {
 	}
 }
 
-// Flights to a high-latency node overlap. On a nearby node, each flight waits
+// Batches to a high-latency node overlap. On a nearby node, each batch waits
 // for the previous one, unless that is late.
-func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
+func TestBatchesOverlapOnHighLatencyNode(t *testing.T) {
 	const way, gap = 4 * time.Millisecond, 500 * time.Microsecond
 	for _, c := range []struct {
 		name string
@@ -401,16 +401,16 @@ func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 	}
 }
 
-// An overlapNode has configurable latency and tracks outstanding flights. It
-// fails the test if a key is in two flights at once.
+// An overlapNode has configurable latency and tracks outstanding batches. It
+// fails the test if a key is in two batches at once.
 type overlapNode struct {
 	grantingNode
 	t *testing.T
 
 	mu       sync.Mutex // guards the fields below
 	takes    func() time.Duration
-	inFlight [][]string // keys of each outstanding flight
-	most     int        // peak number of concurrent flights
+	inFlight [][]string // keys of each outstanding batch
+	most     int        // peak number of concurrent batches
 }
 
 type overlapConn struct {
@@ -428,16 +428,16 @@ func (c overlapConn) Peer() Peer {
 	return p
 }
 
-func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
+func (c overlapConn) Send(ctx context.Context, batch []*Op) error {
 	var keys []string
-	for _, op := range flight {
+	for _, op := range batch {
 		keys = append(keys, op.Key)
 	}
 	c.mu.Lock()
 	for _, other := range c.inFlight {
 		for _, key := range other {
 			if slices.Contains(keys, key) {
-				c.t.Errorf("%s is in two flights at once", key)
+				c.t.Errorf("%s is in two batches at once", key)
 			}
 		}
 	}
@@ -449,18 +449,18 @@ func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(other []string) bool { return &other[0] == &keys[0] })
-	return c.grantingConn.Send(ctx, flight)
+	return c.grantingConn.Send(ctx, batch)
 }
 
-// flightGoroutines returns the number of goroutines that are sending a flight.
-func flightGoroutines() int {
+// batchGoroutines returns the number of goroutines that are sending a batch.
+func batchGoroutines() int {
 	buf := make([]byte, 1<<22)
 	return strings.Count(string(buf[:runtime.Stack(buf, true)]), "lane.(*Lane).serve.func1(")
 }
 
-// No sequence of operations puts a key in two concurrent flights. After one
-// fast reply, the lane returns to one flight at a time.
-func TestNoKeyIsInTwoFlights(t *testing.T) {
+// No sequence of operations puts a key in two concurrent batches. After one
+// fast reply, the lane returns to one batch at a time.
+func TestNoKeyIsInTwoBatches(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		draw, drawLatency := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 		s := &overlapNode{t: t, takes: func() time.Duration { return time.Millisecond + time.Duration(drawLatency.IntN(5000))*time.Microsecond }}
@@ -481,9 +481,9 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		}
 		ask()
 		if most, inFlight := most(); most != 4 || inFlight > 0 {
-			t.Errorf("got a peak of %d concurrent flights, want 4; %d still outstanding", most, inFlight)
+			t.Errorf("got a peak of %d concurrent batches, want 4; %d still outstanding", most, inFlight)
 		}
-		if n := flightGoroutines(); n != 0 {
+		if n := batchGoroutines(); n != 0 {
 			t.Errorf("%d goroutines, want 0", n)
 		}
 		s.mu.Lock()
@@ -502,17 +502,17 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		most()
 		ask()
 		if most, _ := most(); most != 1 {
-			t.Errorf("got %d concurrent flights after a fast reply, want 1", most)
+			t.Errorf("got %d concurrent batches after a fast reply, want 1", most)
 		}
-		if n := flightGoroutines(); n != 0 {
+		if n := batchGoroutines(); n != 0 {
 			t.Errorf("got %d goroutines after a fast reply, want 0", n)
 		}
 	})
 }
 
-// When a connection is abandoned, all its outstanding flights fail, and any
+// When a connection is abandoned, all its outstanding batches fail, and any
 // keys that they set are released.
-func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
+func TestAbandonedBatchesAreCleanedUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		for _, s := range servers {
@@ -561,11 +561,11 @@ func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
 		mustSend(t, c, fenced("before")) // loads the script
 		flushScripts(t, s)
 		s.Lose(1, "eval")
-		flight := flightOf(fenced("k"))
-		if err := c.Send(t.Context(), flight); err == nil {
+		batch := batchOf(fenced("k"))
+		if err := c.Send(t.Context(), batch); err == nil {
 			t.Fatal("setup: the reply was not lost")
 		}
-		if r := flight[0].Reply; r.Vote != quorum.Unknown || r.Nothing || strings.Contains(fmt.Sprint(r.Err), "NOSCRIPT") {
+		if r := batch[0].Reply; r.Vote != quorum.Unknown || r.Nothing || strings.Contains(fmt.Sprint(r.Err), "NOSCRIPT") {
 			t.Errorf("got %+v, want an unknown outcome caused by the closed connection", r)
 		}
 		if tokenOn(s, "k") != "t" {
@@ -574,10 +574,10 @@ func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
 	})
 }
 
-// A lane with overlapping flights reconnects immediately, whichever flight
+// A lane with overlapping batches reconnects immediately, whichever batch
 // detects the closed connection.
-func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
-	for before := range lane.MaxFlights {
+func TestAnyFailedBatchTriggersReconnect(t *testing.T) {
+	for before := range lane.MaxBatchesInFlight {
 		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 1, respfake.Options{})
 			servers[0].Lag(10 * time.Millisecond)
@@ -585,7 +585,7 @@ func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
 			time.Sleep(time.Second)
 			var earlier sync.WaitGroup
 			defer earlier.Wait()
-			for i := range before { // their flights are still outstanding
+			for i := range before { // their batches are still outstanding
 				earlier.Go(func() {
 					if _, err := l.Inspect(t.Context(), fmt.Sprint(i)); err != nil {
 						t.Error(err)
@@ -959,7 +959,7 @@ func TestErrorRepliesCountAsMissingReplies(t *testing.T) {
 	}
 }
 
-// A flight has one acquire for a key, so a distant node cannot keep up with a busy one.
+// A batch has one acquire for a key, so a distant node cannot keep up with a busy one.
 func TestSlowNodeDoesNotFallBehindOnBusyKey(t *testing.T) {
 	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
 		const lag = 40 * time.Millisecond
@@ -979,7 +979,7 @@ func TestSlowNodeDoesNotFallBehindOnBusyKey(t *testing.T) {
 
 // A retried release is sent while an operation on another key is in flight, but
 // waits for the reply to an operation on the same key.
-func TestCleanupWaitsOnlyForFlightsOnSameKey(t *testing.T) {
+func TestCleanupWaitsOnlyForBatchesOnSameKey(t *testing.T) {
 	t.Run("different key", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
 	t.Run("same key", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
 }
@@ -1002,20 +1002,20 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 		n.set(func() { n.fails = true })
 		submit(releaseOp(key, "old"), &k)
 		time.Sleep(20 * time.Millisecond)
-		n.set(func() { n.fails, n.flights = false, nil })
+		n.set(func() { n.fails, n.batches = false, nil })
 		submit(acquireOp("slow", "t", time.Minute), &lane.Grant{})
 		time.Sleep(by - 25*time.Millisecond)
 		if by == time.Second {
 			n.set(func() {
-				if len(n.flights) != 1 {
-					t.Errorf("got flights %q before the acquire's reply, want only the acquire", n.flights)
+				if len(n.batches) != 1 {
+					t.Errorf("got batches %q before the acquire's reply, want only the acquire", n.batches)
 				}
 			})
 		}
 		time.Sleep(30 * time.Millisecond)
 		n.set(func() {
-			if len(n.flights) != 2 || n.flights[1] != "release" {
-				t.Errorf("flights: %q, want the acquire and the release", n.flights)
+			if len(n.batches) != 2 || n.batches[1] != "release" {
+				t.Errorf("batches: %q, want the acquire and the release", n.batches)
 			}
 		})
 	})
@@ -1102,7 +1102,7 @@ func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
 		}
 		wg.Wait()
 		_, pending, _ := laneBacklog(laneOf(l, 0))
-		if pending > 10*lane.MaxFlight {
+		if pending > 10*lane.MaxBatchSize {
 			t.Errorf("%d pending releases after 5s", pending)
 		}
 		bad, good := mem[0].Asked(), mem[1].Asked()

@@ -28,7 +28,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
@@ -454,7 +454,7 @@ func TestTokensAreNotPrinted(t *testing.T) {
 func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, passwordProtected)
-		tokens := &flighttest.Issuer{Current: auth.NewBasicCredentials("locker", secret)}
+		tokens := &batchtest.Issuer{Current: auth.NewBasicCredentials("locker", secret)}
 		o := respOptions(s, 0)
 		o.StreamingCredentialsProvider = tokens
 		var d traceRecorder
@@ -501,7 +501,7 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 // If the provider returns no credentials, acquiring fails with an error that
 // names the provider.
 func TestProviderWithoutCredentialsIsReported(t *testing.T) {
-	for name, tokens := range map[string]*flighttest.Issuer{
+	for name, tokens := range map[string]*batchtest.Issuer{
 		"error":           {Err: errors.New("no identity is assigned")},
 		"nil credentials": {},
 	} {
@@ -743,7 +743,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 	for _, key := range []string{"k", "{a}b", unusualKeys[3], "a\r\nb"} {
 		checkLeaseLifecycle(t, l, rival, key)
 	}
-	// Concurrent calls produce flights with several keys and kinds of
+	// Concurrent calls produce batches with several keys and kinds of
 	// operation.
 	var wg sync.WaitGroup
 	for w := range 32 {
@@ -879,16 +879,16 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 
 // ACL rules for the user that a Locker connects as.
 var (
-	aclRequired = flighttest.ACLRequired
-	aclFenced   = flighttest.ACLFenced
-	aclOptional = flighttest.ACLOptional
-	aclPing     = flighttest.ACLPing
+	aclRequired = batchtest.ACLRequired
+	aclFenced   = batchtest.ACLFenced
+	aclOptional = batchtest.ACLOptional
+	aclPing     = batchtest.ACLPing
 )
 
 // useACLUser makes s.options log in as a user that may run only commands.
 func (s *realServer) useACLUser(t testing.TB, commands ...string) {
 	t.Helper()
-	flighttest.UseACLUser(t, s.admin, &s.options, commands...)
+	batchtest.UseACLUser(t, s.admin, &s.options, commands...)
 }
 
 // Without CLUSTER INFO the cluster's size is unknown, so the node can vote only
@@ -1032,7 +1032,7 @@ func TestFlushedScriptsAreReloaded(t *testing.T) {
 				other := acquire(t, l, "other")
 				forget()
 				// Release concurrently, so that script calls can share a
-				// flight.
+				// batch.
 				go other.Release(context.WithoutCancel(t.Context()))
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
@@ -1152,7 +1152,7 @@ var unusualKeys = []string{
 const wrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
-	for name, kind := range flighttest.FakeKinds {
+	for name, kind := range batchtest.FakeKinds {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var servers []*respfake.Server

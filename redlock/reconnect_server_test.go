@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
 
@@ -94,7 +94,7 @@ func lockerBehindProxy(t *testing.T, s *redisproc.TestServer, cfg redlock.Config
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Close)
-	o := &redis.Options{Addr: p.Addr(), Username: "locks", Password: "secret", DialTimeout: flighttest.HangTimeout}
+	o := &redis.Options{Addr: p.Addr(), Username: "locks", Password: "secret", DialTimeout: batchtest.HangTimeout}
 	l, err := redlock.New([]redlock.Node{redlock.Redis(o)}, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -165,7 +165,7 @@ func TestFirstCallAfterOutageConnects(t *testing.T) {
 		}
 		return c, err
 	}
-	n := redlock.Redis(&redis.Options{Addr: s.Addr(), Dialer: dial, DialTimeout: flighttest.HangTimeout})
+	n := redlock.Redis(&redis.Options{Addr: s.Addr(), Dialer: dial, DialTimeout: batchtest.HangTimeout})
 	l, err := redlock.New([]redlock.Node{n}, redlock.Config{BestEffort: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)

@@ -14,12 +14,12 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// A farNode is a high-latency node that records its flights. A flight takes 1 s
+// A farNode is a high-latency node that records its batches. A batch takes 1 s
 // if it starts with an acquire, and 10 ms otherwise.
 type farNode struct {
 	grantingNode
 	mu      sync.Mutex // guards the fields below
-	flights []string
+	batches []string
 	loads   int
 	fails   bool // releases fail
 }
@@ -48,13 +48,13 @@ func (c farConn) Gather() {
 	}
 }
 
-func (c farConn) Send(ctx context.Context, flight []*Op) error {
+func (c farConn) Send(ctx context.Context, batch []*Op) error {
 	what := "ping"
-	if len(flight) > 0 {
-		what = flight[0].Kind.String()
+	if len(batch) > 0 {
+		what = batch[0].Kind.String()
 	}
 	c.farNode.mu.Lock()
-	c.flights = append(c.flights, what)
+	c.batches = append(c.batches, what)
 	fails := c.fails && what == "release"
 	c.farNode.mu.Unlock()
 	time.Sleep(10 * time.Millisecond)
@@ -62,10 +62,10 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 		time.Sleep(time.Second - 10*time.Millisecond)
 	}
 	if fails {
-		flight[0].Reply = Reply{Vote: quorum.Unknown, Err: errors.New("not now")}
+		batch[0].Reply = Reply{Vote: quorum.Unknown, Err: errors.New("not now")}
 		return nil
 	}
-	return c.grantingConn.Send(ctx, flight)
+	return c.grantingConn.Send(ctx, batch)
 }
 
 // Withdrawing a queued acquire leaves the key free on that node, just as

@@ -308,7 +308,7 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 	h := &restoreFixture{clock: clock.NewSkewed(1), round: make(chan error, 1)}
 	var nodes []Node
 	h.mem, nodes = memNodes(3)
-	makeCustom(h.mem[0]) // so that one hung flight keeps a restore queued
+	makeCustom(h.mem[0]) // so that one hung batch keeps a restore queued
 	h.l = newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond, DurableNodes: true, Clock: h.clock})
 	h.lease = acquire(t, h.l, "k")
 	synctest.Wait()

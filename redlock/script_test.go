@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
@@ -18,8 +18,8 @@ import (
 // commands, and a Locker whose only node it is.
 func onFreshServer(t *testing.T, cfg redlock.Config, denied ...string) (*respfake.Server, *redlock.Locker) {
 	options := respfake.Options{Users: map[string]respfake.User{"default": {Deny: denied}}}
-	s := flighttest.FakeServer(t, options, func(kind redlock.OpKind) string { return redisnode.Scripts[kind].Source })
-	return s, connect(t, cfg, redlock.Redis(flighttest.FakeOptions(s, 0)))
+	s := batchtest.FakeServer(t, options, func(kind redlock.OpKind) string { return redisnode.Scripts[kind].Source })
+	return s, connect(t, cfg, redlock.Redis(batchtest.FakeOptions(s, 0)))
 }
 
 func TestFirstRenewalOnSlowServerKeepsLease(t *testing.T) {

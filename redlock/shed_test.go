@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// withCustomThird calls f with a connected Locker on three nodes. The last gets one flight at
+// withCustomThird calls f with a connected Locker on three nodes. The last gets one batch at
 // a time, so a lag of 400 ms limits it to 1,280 operations a second.
 func withCustomThird(t *testing.T, f func(t *testing.T, l *Locker, mem []*nodetest.Node)) {
 	bubble.Test(t, func(t *testing.T) {
@@ -55,11 +55,11 @@ func TestSlowNodeMissesPairsAfterNodeTimeout(t *testing.T) {
 // The queue is never empty, but each call is sent while its caller may still be waiting.
 func TestSlowNodeGetsPairsWithinNodeTimeout(t *testing.T) {
 	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
-		const lag, cycles = 100 * time.Millisecond, 10 * lane.MaxFlight
+		const lag, cycles = 100 * time.Millisecond, 10 * lane.MaxBatchSize
 		setLag(mem[2:], lag)
 		for i := range cycles {
 			cycle(t, l, fmt.Sprint(i))
-			if i > lane.MaxFlight && i%(lane.MaxFlight/2) == 0 {
+			if i > lane.MaxBatchSize && i%(lane.MaxBatchSize/2) == 0 {
 				time.Sleep(lag)
 			}
 		}
@@ -77,8 +77,8 @@ func TestSlowNodeMissesAcquiresAfterThirdOfTTL(t *testing.T) {
 		setLag(mem[2:], lag)
 		leases := acquireMany(t, l, n)
 		time.Sleep(l.ttl / 2)
-		inTime := int(l.ttl/3/lag) * lane.MaxFlight
-		if got := len(mem[2].Keys()); got < inTime || got > inTime+2*lane.MaxFlight {
+		inTime := int(l.ttl/3/lag) * lane.MaxBatchSize
+		if got := len(mem[2].Keys()); got < inTime || got > inTime+2*lane.MaxBatchSize {
 			t.Fatalf("the node has %d of %d keys, want about %d", got, n, inTime)
 		}
 		last := leases[n-1]
@@ -125,7 +125,7 @@ func TestSlowNodeGetsEveryNeededRelease(t *testing.T) {
 	})
 }
 
-// A flight lets one waiter leave a key's queue. Sending all of those calls would block the key
+// A batch lets one waiter leave a key's queue. Sending all of those calls would block the key
 // on the slow node, and so would the entries of waiters whose calls were dropped.
 func TestSlowNodeFreesKeyThatWaitersHaveLeft(t *testing.T) {
 	for _, patience := range []time.Duration{time.Millisecond, 50 * time.Millisecond} {
@@ -230,7 +230,7 @@ func TestSlowServerKeepsQuorumAfterAnotherDies(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// With one flight per round trip and no call dropped, the queue would last for 31 s.
+	// With one batch per round trip and no call dropped, the queue would last for 31 s.
 	ctx, cancel := context.WithTimeout(t.Context(), cfg.TTL/2)
 	defer cancel()
 	poll.NoError(ctx, t, func() error { return kept.Extend(ctx, cfg.TTL) })

@@ -47,7 +47,7 @@ var workloads = []workload{
 }
 
 // runLoad starts the load on nodes with a round trip of 200 µs, slows the last to lag, and
-// calls f. With custom, that node gets one flight at a time.
+// calls f. With custom, that node gets one batch at a time.
 func runLoad(t *testing.T, load workload, times int, lag time.Duration, custom bool, f func(s *loadedSet)) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -124,7 +124,7 @@ func (s *loadedSet) cycle(_ int, key string) error {
 
 func startCycles(s *loadedSet, times int) { s.repeat(2000*times, s.cycle) }
 
-// A flight has one acquire for a key, so each key is beyond the slow node's capacity.
+// A batch has one acquire for a key, so each key is beyond the slow node's capacity.
 func startCyclesOnFewKeys(s *loadedSet, times int) {
 	for worker := range 20 * times {
 		s.calls.Go(func() {
@@ -177,7 +177,7 @@ func startImpatientWaiters(s *loadedSet, times int) {
 	})
 }
 
-// One flight per round trip carries at most 2,560 of them a second, so some must fail once
+// One batch per round trip carries at most 2,560 of them a second, so some must fail once
 // the slow node is needed.
 func startExtensions(s *loadedSet, times int) {
 	lease := s.renew("extended")
@@ -257,7 +257,7 @@ func TestSlowNodeKeepsQueueBounded(t *testing.T) {
 			runLoad(t, load, 1, 400*time.Millisecond, true, func(s *loadedSet) { s.wantBoundedQueue(15 * time.Second) })
 		})
 	}
-	t.Run("too fast for further flights", func(t *testing.T) {
+	t.Run("too fast for further batches", func(t *testing.T) {
 		runLoad(t, workloads[0], 20, 10*time.Millisecond, false, func(s *loadedSet) { s.wantBoundedQueue(2 * time.Second) })
 	})
 }

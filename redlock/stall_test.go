@@ -65,9 +65,9 @@ func mustAcquire(t *testing.T, l *redlock.Locker, key string) *redlock.Lease {
 	return lease
 }
 
-// acquireBehindLostFlight silently drops a connection that cannot be killed, and acquires a key
+// acquireBehindLostBatch silently drops a connection that cannot be killed, and acquires a key
 // while an extension on that connection is late. The faulty node is the last of n.
-func acquireBehindLostFlight(t *testing.T, n int, check func(*testing.T, *redlock.Locker, *redlock.Lease, []*nodetest.Node)) {
+func acquireBehindLostBatch(t *testing.T, n int, check func(*testing.T, *redlock.Locker, *redlock.Lease, []*nodetest.Node)) {
 	for name, unkillable := range map[string]func(*nodetest.Behaviour){
 		"unidentified":       func(b *nodetest.Behaviour) { b.Shy = true },
 		"denies CLIENT KILL": func(b *nodetest.Behaviour) { b.NoKill = true },
@@ -98,8 +98,8 @@ func acquireBehindLostFlight(t *testing.T, n int, check func(*testing.T, *redloc
 	}
 }
 
-func TestCloseIsQuickIfLostFlightHadNoAcquire(t *testing.T) {
-	acquireBehindLostFlight(t, 1, func(t *testing.T, l *redlock.Locker, _ *redlock.Lease, _ []*nodetest.Node) {
+func TestCloseIsQuickIfLostBatchHadNoAcquire(t *testing.T) {
+	acquireBehindLostBatch(t, 1, func(t *testing.T, l *redlock.Locker, _ *redlock.Lease, _ []*nodetest.Node) {
 		begun := time.Now()
 		if err := l.Close(t.Context()); err != nil || time.Since(begun) > 10*nearby {
 			t.Errorf("Close = %v after %v, want nil at once", err, time.Since(begun))
@@ -107,8 +107,8 @@ func TestCloseIsQuickIfLostFlightHadNoAcquire(t *testing.T) {
 	})
 }
 
-func TestLeaseAcquiredBehindLostFlightSurvivesAnotherDeath(t *testing.T) {
-	acquireBehindLostFlight(t, 3, func(t *testing.T, _ *redlock.Locker, lease *redlock.Lease, mem []*nodetest.Node) {
+func TestLeaseAcquiredBehindLostBatchSurvivesAnotherDeath(t *testing.T) {
+	acquireBehindLostBatch(t, 3, func(t *testing.T, _ *redlock.Locker, lease *redlock.Lease, mem []*nodetest.Node) {
 		lease.KeepAlive()
 		time.Sleep(time.Minute)
 		kill(mem[0])
@@ -239,14 +239,14 @@ func (n *narrowNode) Connect(ctx context.Context, limit time.Duration) (redlock.
 
 func (narrowConn) Pipelines() bool { return true }
 
-func (c narrowConn) Send(ctx context.Context, flight []*redlock.Op) error {
+func (c narrowConn) Send(ctx context.Context, batch []*redlock.Op) error {
 	n := c.node
 	n.mu.Lock()
-	delay := max(0, time.Until(n.busyUntil)) + time.Duration(n.perOp.Load())*time.Duration(len(flight))
+	delay := max(0, time.Until(n.busyUntil)) + time.Duration(n.perOp.Load())*time.Duration(len(batch))
 	n.busyUntil = time.Now().Add(delay)
 	n.mu.Unlock()
 	time.Sleep(delay)
-	return c.Conn.Send(ctx, flight)
+	return c.Conn.Send(ctx, batch)
 }
 
 // More outstanding operations would only wait at the node, and be sent again on a new connection.

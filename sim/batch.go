@@ -6,7 +6,7 @@ import backend "github.com/quorumlock/quorumlock/redlock/node"
 // reply.
 func (n *node) serveBatch(r *request) bool {
 	w, c := n.world, r.conn
-	d := w.dice.on(forFlight, uint64(c.link.client.id), uint64(n.id), c.link.flights)
+	d := w.dice.on(forBatch, uint64(c.link.client.id), uint64(n.id), c.link.batches)
 	weather := &w.plan.Weather
 	if w.calm {
 		weather = &Weather{}

@@ -59,16 +59,16 @@ func connected(t *testing.T, script string, limit time.Duration, do func(s *send
 // and increments a fence counter that all calls share.
 func (s *sends) send(empty bool) {
 	i := len(s.ops)
-	var flight []*backend.Op
+	var batch []*backend.Op
 	var op *backend.Op
 	if !empty {
 		name := fmt.Sprint("k", i)
 		op = &backend.Op{Kind: backend.OpAcquire, Key: name, Token: redlock.Token(name), TTL: time.Hour, Counter: "c", CounterTTL: time.Hour}
-		flight = append(flight, op)
+		batch = append(batch, op)
 	}
 	s.ops = append(s.ops, op)
 	go func() {
-		err := s.conn.Send(context.Background(), flight)
+		err := s.conn.Send(context.Background(), batch)
 		s.world.mu.Lock()
 		defer s.world.mu.Unlock()
 		s.ended, s.errs, s.at = append(s.ended, i), append(s.errs, err), append(s.at, s.world.now)

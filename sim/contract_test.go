@@ -30,7 +30,7 @@ func TestNodesKeepTheContract(t *testing.T) {
 type subject interface {
 	// prepare replaces the node's data with keys and their fence counters.
 	prepare(t *testing.T, keys []prepared)
-	send(t *testing.T, flight []*backend.Op)
+	send(t *testing.T, batch []*backend.Op)
 	// state describes a key's value, TTL and fence counter.
 	state(t *testing.T, name string) string
 	wall() time.Time
@@ -172,19 +172,19 @@ func keepsContract(t *testing.T, s subject) {
 		s.prepare(t, before)
 		// As in the library, the batch is ordered by kind, and a release is the
 		// last operation on its key.
-		flight := []backend.Op{
+		batch := []backend.Op{
 			acquire("new", 70), acquire("free", 70), acquire("foreign", 70),
 			stamp("new", 80), stamp("mine", 80), of(backend.OpExtend, "mine"), of(backend.OpExtend, "free"),
 			of(backend.OpRelease, "free"), of(backend.OpRelease, "foreign"), of(backend.OpRelease, "bare"),
 		}
 		var ops []*backend.Op
-		for i := range flight {
-			flight[i].Counter, flight[i].CounterTTL = flight[i].Key+":c", 9*unit
-			ops = append(ops, &flight[i])
+		for i := range batch {
+			batch[i].Counter, batch[i].CounterTTL = batch[i].Key+":c", 9*unit
+			ops = append(ops, &batch[i])
 		}
 		s.send(t, ops)
 		var got []string
-		for _, op := range flight {
+		for _, op := range batch {
 			got = append(got, answer(s, op))
 		}
 		want := "granted 70; granted 70; denied other; granted; granted; granted; granted; granted; denied other; granted"
@@ -271,13 +271,13 @@ func (m *inMemory) prepare(_ *testing.T, keys []prepared) {
 	}
 }
 
-func (m *inMemory) send(t *testing.T, flight []*backend.Op) {
+func (m *inMemory) send(t *testing.T, batch []*backend.Op) {
 	conn, err := m.node.Connect(context.Background(), hang)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.Send(context.Background(), flight); err != nil {
+	if err := conn.Send(context.Background(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -348,8 +348,8 @@ func (r *real) prepare(t *testing.T, keys []prepared) {
 	}
 }
 
-func (r *real) send(t *testing.T, flight []*backend.Op) {
-	if err := r.conn.Send(context.Background(), flight); err != nil {
+func (r *real) send(t *testing.T, batch []*backend.Op) {
+	if err := r.conn.Send(context.Background(), batch); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -41,7 +41,7 @@ type link struct {
 	far     time.Duration // minimum round-trip time
 	delayed time.Duration // what faults of the kind "delay" add to it
 
-	flights uint64  // number of messages sent; selects the random stream
+	batches uint64  // number of messages sent; selects the random stream
 	cutOut  int     // if positive, requests are held until the link heals
 	cutBack int     // if positive, replies are held until the link heals
 	conns   []*conn // possibly still connecting; see track
@@ -86,7 +86,7 @@ func (l *link) lag() time.Duration {
 
 func (l *link) extra(purpose uint64) time.Duration {
 	w := l.client.world
-	d := w.dice.on(purpose, uint64(l.client.id), uint64(l.node.id), l.flights)
+	d := w.dice.on(purpose, uint64(l.client.id), uint64(l.node.id), l.batches)
 	weather := &w.plan.Weather
 	if w.calm {
 		return d.between(20*time.Microsecond, 200*time.Microsecond)
@@ -138,7 +138,7 @@ func (l *link) track(c *conn) {
 // delivered in order. world.mu must be held.
 func (l *link) send(r *request) {
 	c, w := r.conn, l.client.world
-	l.flights++
+	l.batches++
 	c.transit = append(c.transit, r)
 	w.at(w.now+l.delay(forRequest), l.rank(rankArrive), true, func() { l.arrive(r) })
 }
@@ -199,7 +199,7 @@ func (l *link) toClient(c *conn, do func()) {
 			do()
 		}
 	}
-	l.flights++
+	l.batches++
 	e := &event{at: w.now + l.delay(forReply), rank: l.rank(rankReply), whose: l.client, do: arrives}
 	w.agenda.set(e)
 }

@@ -31,8 +31,8 @@ func (c *conn) SwapMarker(_ context.Context, key, old string, next backend.Marke
 }
 
 // SendAndProbe implements node.MarkerConn.
-func (c *conn) SendAndProbe(_ context.Context, flight []*backend.Op, key string) (int64, error) {
-	r := c.newBatch(flight)
+func (c *conn) SendAndProbe(_ context.Context, batch []*backend.Op, key string) (int64, error) {
+	r := c.newBatch(batch)
 	r.marker.key = key
 	found, err := c.callForMarker(r)
 	return found.TTL, err

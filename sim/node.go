@@ -67,14 +67,14 @@ func setsToken(op *backend.Op) bool { return op.Kind == backend.OpAcquire || op.
 // arranged sorts each run of same-kind operations in a batch by key, in place.
 // These operations are independent, and the Go scheduler may have decided their
 // order. The order of the kinds is significant and is preserved.
-func arranged(flight []backend.Op) []backend.Op {
-	for i := 0; i < len(flight); {
+func arranged(batch []backend.Op) []backend.Op {
+	for i := 0; i < len(batch); {
 		n := i + 1
-		for n < len(flight) && flight[n].Kind == flight[i].Kind {
+		for n < len(batch) && batch[n].Kind == batch[i].Kind {
 			n++
 		}
-		slices.SortStableFunc(flight[i:n], func(a, b backend.Op) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortStableFunc(batch[i:n], func(a, b backend.Op) int { return strings.Compare(a.Key, b.Key) })
 		i = n
 	}
-	return flight
+	return batch
 }

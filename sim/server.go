@@ -166,7 +166,7 @@ func (n *node) handle(r *request) {
 		n.serveSwap(r)
 	case asksSubscribe:
 		n.serveSubscribe(r)
-	case asksFlight:
+	case asksBatch:
 		if !n.serveBatch(r) {
 			return
 		}

@@ -20,7 +20,7 @@ const (
 	forFaults
 	forRequest
 	forReply
-	forFlight
+	forBatch
 	forWaking
 	forHealing
 	forResume

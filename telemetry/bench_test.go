@@ -37,8 +37,8 @@ func (w grantingConn) Gather()                           { runtime.Gosched() }
 func (w grantingConn) Kill(context.Context, int64) error { return nil }
 func (w grantingConn) Close() error                      { return nil }
 
-func (w grantingConn) Send(_ context.Context, flight []*node.Op) error {
-	for _, op := range flight {
+func (w grantingConn) Send(_ context.Context, batch []*node.Op) error {
+	for _, op := range batch {
 		op.Reply = node.Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil

@@ -34,7 +34,7 @@ import (
 //     Releases and stamps are exempt. Bound: once, within that timeout.
 //  7. Lane.resend, in package lane, sends the operations that a failed connection left
 //     unanswered on the next one, if a second copy is safe. Bound: once for each operation.
-//  8. redisConn.sendFlight, in package redisnode, resends operations in another encoding
+//  8. redisConn.sendBatch, in package redisnode, resends operations in another encoding
 //     after a rejection such as NOSCRIPT. Bound: three resends, on the same connection.
 //
 // For the job's records, two others take the place of 3 to 5:

@@ -32,5 +32,5 @@ type MarkerConn interface {
 	// SendAndProbe is like Send, and then returns key's TTL as in [Marker]. The
 	// node must read the TTL after it has executed every operation of the batch.
 	// If it does not report the TTL, SendAndProbe returns an error.
-	SendAndProbe(ctx context.Context, flight []*Op, key string) (ttl int64, err error)
+	SendAndProbe(ctx context.Context, batch []*Op, key string) (ttl int64, err error)
 }

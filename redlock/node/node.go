@@ -60,7 +60,7 @@ type Conn interface {
 	// those operations may have been executed, and may still be until the node
 	// kills the connection. The Locker resends an operation once, on its next
 	// connection, if its Reply.Err is the returned error.
-	Send(ctx context.Context, flight []*Op) error
+	Send(ctx context.Context, batch []*Op) error
 
 	// Kill makes the node close the connection whose [Peer.ID] is id and
 	// discard its unread commands. It is not an error if that connection no

@@ -74,8 +74,9 @@ var frozenPackages = []string{"internal/redisproc", "internal/proc"}
 // the working tree. Fakes such as nodetest and respfake must match the library's
 // current scripts, so released tests use their current versions.
 var movedPackages = map[string]string{
-	"internal/nodetest": "internal/harness/nodetest",
-	"internal/respfake": "internal/harness/respfake",
+	"internal/nodetest":           "internal/harness/nodetest",
+	"internal/respfake":           "internal/harness/respfake",
+	"redlock/internal/flighttest": "redlock/internal/batchtest",
 }
 
 // isTestSupport reports whether tests need the released version of file. The

@@ -2,31 +2,31 @@ package lane
 
 import "github.com/quorumlock/quorumlock/redlock/node"
 
-// A flight has up to two halves, each sorted by operation kind rather than
+// A batch has up to two halves, each sorted by operation kind rather than
 // queue order. The second half starts at the first acquire of a key that the
 // first half releases, so that a release and the next waiter's acquire share a
-// round trip. To preserve the order of operations on a key, a flight excludes:
+// round trip. To preserve the order of operations on a key, a batch excludes:
 //   - any other operation after the key's release or swap, which sorting could
 //     move ahead of it
 //   - a second acquire of the key, since at most one can be granted
-//   - any operation on a key in an outstanding flight, which may have to be
+//   - any operation on a key in an outstanding batch, which may have to be
 //     resent and would then run out of order
 //
 // All other reorderings are safe: a release still follows its acquire, and an
-// extend never creates a key. Readers do not exclude each other, so a flight takes
+// extend never creates a key. Readers do not exclude each other, so a batch takes
 // any number of shared operations on a key if it has no others.
 //
-// A flight also never mixes fenced and unfenced operations of one kind, as
+// A batch also never mixes fenced and unfenced operations of one kind, as
 // node.Op promises. The oldest operation of each kind decides which are sent.
 //
-// An excluded operation waits for a later flight, as do all later operations on
+// An excluded operation waits for a later batch, as do all later operations on
 // its key. Other keys proceed, so a hot key does not block the lane.
 
-// A flightBuilder selects the operations of a flight and divides them into
+// A batchBuilder selects the operations of a batch and divides them into
 // halves.
-type flightBuilder struct {
-	seen map[string]keyState // keys changed by this flight
-	busy map[string]bool     // keys of the outstanding flights
+type batchBuilder struct {
+	seen map[string]keyState // keys changed by this batch
+	busy map[string]bool     // keys of the outstanding batches
 	n    int                 // number of operations accepted
 	half int                 // length of the first half; 0 if there is no second half
 
@@ -52,7 +52,7 @@ func fencingOf(op *node.Op) fencing {
 	return fenced
 }
 
-// A keyState records the effect on one key of the flight being built.
+// A keyState records the effect on one key of the batch being built.
 type keyState uint8
 
 const (
@@ -63,9 +63,9 @@ const (
 	finished           // no further operation on the key fits
 )
 
-// fits reports whether op can join the flight, and records it if so. Once it
+// fits reports whether op can join the batch, and records it if so. Once it
 // rejects an operation, it rejects all later ones on the same key.
-func (c *flightBuilder) fits(op *node.Op) bool {
+func (c *batchBuilder) fits(op *node.Op) bool {
 	was := c.seen[op.Key]
 	next, mode := was, fencingOf(op)
 	switch {
@@ -100,8 +100,8 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 	return true
 }
 
-// reset starts a new flight that excludes the keys in busy.
-func (c *flightBuilder) reset(busy map[string]bool) {
+// reset starts a new batch that excludes the keys in busy.
+func (c *batchBuilder) reset(busy map[string]bool) {
 	if c.seen == nil {
 		c.seen = make(map[string]keyState)
 	}
@@ -113,7 +113,7 @@ func (c *flightBuilder) reset(busy map[string]bool) {
 
 // appendInOrder appends the accepted calls to dst in send order: each half is
 // sorted by kind, and calls of the same kind keep their queue order.
-func (c *flightBuilder) appendInOrder(dst, calls []*Call) []*Call {
+func (c *batchBuilder) appendInOrder(dst, calls []*Call) []*Call {
 	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
 			for _, c := range half {

@@ -10,33 +10,33 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// arranged holds a flight's calls and the length of its first half.
+// arranged holds a batch's calls and the length of its first half.
 type arranged struct {
 	calls []*Call
 	half  int
 }
 
-// fly splits a queue into flights and puts each in send order.
-func fly(queue []*Call) (flights []arranged) {
-	var c flightBuilder
+// fly splits a queue into batches and puts each in send order.
+func fly(queue []*Call) (batches []arranged) {
+	var c batchBuilder
 	for len(queue) > 0 {
 		c.reset(nil)
 		n := 0
-		for n < len(queue) && n < MaxFlight && c.fits(queue[n].Op) {
+		for n < len(queue) && n < MaxBatchSize && c.fits(queue[n].Op) {
 			n++
 		}
-		flights = append(flights, arranged{c.appendInOrder(nil, queue[:n]), c.half})
+		batches = append(batches, arranged{c.appendInOrder(nil, queue[:n]), c.half})
 		queue = queue[n:]
 	}
-	return flights
+	return batches
 }
 
-func TestFlightsPreserveKeyOrder(t *testing.T) {
+func TestBatchesPreserveKeyOrder(t *testing.T) {
 	kinds := map[byte]node.OpKind{'A': node.OpAcquire, 'S': node.OpStamp, 'E': node.OpExtend, 'I': node.OpInspect, 'R': node.OpRelease}
 	for _, c := range []struct{ queue, want string }{
 		{"Ra Ab Ac Rb", "Ab Ac Ra Rb"},
 		{"Ra Aa", "Ra / Aa"},               // the release comes first
-		{"Aa Ra", "Aa Ra"},                 // an acquire and its release share a flight
+		{"Aa Ra", "Aa Ra"},                 // an acquire and its release share a batch
 		{"Aa Ra Aa", "Aa Ra | Aa"},         // the next attempt does not
 		{"Ra Aa Ra", "Ra / Aa Ra"},         // also after the previous lease's release
 		{"Ra Aa Ra Aa", "Ra / Aa Ra | Aa"}, //
@@ -59,25 +59,25 @@ func TestFlightsPreserveKeyOrder(t *testing.T) {
 			queue = append(queue, &Call{Op: &node.Op{Kind: kinds[name[0]], Key: name[1:]}})
 		}
 		got := ""
-		for i, flight := range fly(queue) {
+		for i, batch := range fly(queue) {
 			if i > 0 {
 				got += " |"
 			}
-			for j, c := range flight.calls {
-				if j > 0 && j == flight.half {
+			for j, c := range batch.calls {
+				if j > 0 && j == batch.half {
 					got += " /"
 				}
 				got += " " + string("ASEIR"[c.Op.Kind]) + c.Op.Key
 			}
 		}
 		if got != " "+c.want {
-			t.Errorf("queue %q: got flights %q, want %q", c.queue, got[1:], c.want)
+			t.Errorf("queue %q: got batches %q, want %q", c.queue, got[1:], c.want)
 		}
 	}
 }
 
-func TestFlightDoesNotMixFencedAndUnfencedOperations(t *testing.T) {
-	var b flightBuilder
+func TestBatchDoesNotMixFencedAndUnfencedOperations(t *testing.T) {
+	var b batchBuilder
 	b.reset(nil)
 	for i, tt := range []struct {
 		kind         node.OpKind
@@ -101,7 +101,7 @@ func TestFlightDoesNotMixFencedAndUnfencedOperations(t *testing.T) {
 	}
 	b.reset(nil)
 	if !b.fits(&node.Op{Kind: node.OpAcquire, Key: "b"}) {
-		t.Error("the excluded acquire does not fit in the next flight")
+		t.Error("the excluded acquire does not fit in the next batch")
 	}
 }
 
@@ -114,7 +114,7 @@ func names(s string) (all []string) {
 
 // On each key, a release keeps its order relative to all operations, and
 // acquires keep their order relative to each other. No call is dropped.
-func TestFlightsPreserveKeyOrderInRandomQueues(t *testing.T) {
+func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		var queue []*Call
@@ -124,11 +124,11 @@ func TestFlightsPreserveKeyOrderInRandomQueues(t *testing.T) {
 			}})
 		}
 		var sent []*Call
-		for _, flight := range fly(slices.Clone(queue)) {
-			if n := len(flight.calls); n > MaxFlight || n == 0 {
-				t.Fatalf("got a flight of %d calls, want 1 to MaxFlight", n)
+		for _, batch := range fly(slices.Clone(queue)) {
+			if n := len(batch.calls); n > MaxBatchSize || n == 0 {
+				t.Fatalf("got a batch of %d calls, want 1 to MaxBatchSize", n)
 			}
-			sent = append(sent, flight.calls...)
+			sent = append(sent, batch.calls...)
 		}
 		if len(sent) != len(queue) {
 			t.Fatalf("%d of %d sent", len(sent), len(queue))
@@ -148,25 +148,25 @@ func TestFlightsPreserveKeyOrderInRandomQueues(t *testing.T) {
 	}
 }
 
-func BenchmarkFlight(b *testing.B) {
+func BenchmarkBatch(b *testing.B) {
 	var queue []*Call
-	for i := range MaxFlight {
+	for i := range MaxBatchSize {
 		queue = append(queue, &Call{Op: &node.Op{Kind: node.OpKind(3 * (i % 2)), Key: fmt.Sprint(i)}})
 	}
-	var c flightBuilder
-	var flight []*Call
+	var c batchBuilder
+	var batch []*Call
 	b.ReportAllocs()
 	for b.Loop() {
 		c.reset(nil)
 		for _, q := range queue {
 			c.fits(q.Op)
 		}
-		flight = c.appendInOrder(flight[:0], queue)
+		batch = c.appendInOrder(batch[:0], queue)
 	}
 }
 
 // In a queue, capitals are exclusive operations and small letters shared ones.
-func TestFlightBatchesOnlySharedOperationsFreely(t *testing.T) {
+func TestBatchCombinesOnlySharedOperationsFreely(t *testing.T) {
 	kinds := map[rune]node.OpKind{'a': node.OpAcquire, 'e': node.OpExtend, 'r': node.OpRelease}
 	for queue, want := range map[string]string{
 		"aaeraer": "aaaeerr",
@@ -182,14 +182,14 @@ func TestFlightBatchesOnlySharedOperationsFreely(t *testing.T) {
 			calls = append(calls, &Call{Node: int16(c), Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
 		}
 		got := ""
-		for _, flight := range fly(calls) {
+		for _, batch := range fly(calls) {
 			got += " "
-			for _, c := range flight.calls {
+			for _, c := range batch.calls {
 				got += string(rune(c.Node))
 			}
 		}
 		if got[1:] != want {
-			t.Errorf("queue %q: got flights %q, want %q", queue, got[1:], want)
+			t.Errorf("queue %q: got batches %q, want %q", queue, got[1:], want)
 		}
 	}
 }

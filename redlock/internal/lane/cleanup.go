@@ -52,12 +52,12 @@ func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) 
 	l.cleanup = append(l.cleanup, g)
 }
 
-// fillCleanup appends to flight the cleanup releases that are due and fit, until it has
+// fillCleanup appends to batch the cleanup releases that are due and fit, until it has
 // room calls. l.mu must be held.
-func (l *Lane) fillCleanup(flight []*Call, room int, at time.Duration) []*Call {
+func (l *Lane) fillCleanup(batch []*Call, room int, at time.Duration) []*Call {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
-		if g.retryAt > at || len(flight) == room {
+		if g.retryAt > at || len(batch) == room {
 			return false
 		}
 		acquire := g.acquire.Op
@@ -66,10 +66,10 @@ func (l *Lane) fillCleanup(flight []*Call, room int, at time.Duration) []*Call {
 			return false
 		}
 		g.inCleanup = false
-		flight = append(flight, &Call{Op: op, Grant: g, state: sent, cleanup: true})
+		batch = append(batch, &Call{Op: op, Grant: g, state: sent, cleanup: true})
 		return true
 	})
-	return flight
+	return batch
 }
 
 // dropExpired removes expired keys from the cleanup list. It keeps a key if the
@@ -95,7 +95,7 @@ func (l *Lane) dropExpired(at time.Duration) {
 
 // nextWake returns how long the lane may sleep before a cleanup release or
 // health check is due. It ignores releases that are blocked by an outstanding
-// flight, whose completion wakes the lane.
+// batch, whose completion wakes the lane.
 func (l *Lane) nextWake() time.Duration {
 	at := l.sinceStart(l.Clock.Now())
 	l.mu.Lock()

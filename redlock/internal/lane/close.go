@@ -60,8 +60,8 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
 	calls := slices.Concat(l.queue, l.unanswered)
-	for _, f := range l.flights {
-		calls = append(calls, f.calls...)
+	for _, b := range l.batches {
+		calls = append(calls, b.calls...)
 	}
 	grants := slices.Concat(l.cleanup, l.forgotten)
 	for _, c := range calls {

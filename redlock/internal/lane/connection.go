@@ -14,7 +14,7 @@ import (
 // check.
 const IdlePing = 5 * time.Second
 
-// Run connects to the node, sends flights and reconnects as needed. It returns
+// Run connects to the node, sends batches and reconnects as needed. It returns
 // when the lane is closed and drained, or when ctx is done, which closes the
 // connection. The Locker waits for it to return.
 func (l *Lane) Run(ctx context.Context) {
@@ -135,7 +135,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	now := l.Clock.Now()
 	l.mu.Lock()
 	if l.state.awaitsRetry() {
-		l.state = reconnecting // the flights below may carry calls, whose replies must count
+		l.state = reconnecting // the batches below may carry calls, whose replies must count
 	}
 	restarted := l.lastPeer.RunID != peer.RunID
 	l.replaceLink(previous, restarted, now)
@@ -151,13 +151,13 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	deliverReplies(failed, nil, now)
 
 	// Send the cleanup releases that are due before accepting new calls.
-	f := new(flight)
+	b := new(batch)
 	for l.nextWake() == 0 {
-		l.fillFlight(conn, f)
-		if len(f.calls) == 0 {
+		l.fillBatch(conn, b)
+		if len(b.calls) == 0 {
 			break // the keys have expired since nextWake
 		}
-		if err := l.send(ctx, conn, f); err != nil {
+		if err := l.send(ctx, conn, b); err != nil {
 			return err
 		}
 	}
@@ -283,7 +283,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 // both this connection and the previous one were short-lived, and otherwise reconnecting.
 // l.mu must be held.
 //
-// A connection is short-lived if it failed within LaterPause without completing a flight,
+// A connection is short-lived if it failed within LaterPause without completing a batch,
 // unless watchForStall has replaced it.
 func (l *Lane) recordConnectionLoss(now clock.Instant, stopping bool) state {
 	previousShortLived := l.shortLived

@@ -2,31 +2,31 @@ package lane
 
 import "time"
 
-// Unless it is late, a nearby node has one outstanding flight, which maximizes batching and
+// Unless it is late, a nearby node has one outstanding batch, which maximizes batching and
 // adds little delay. A far node has several; otherwise an operation would be queued
-// for half a round trip on average. Each flight costs system calls on both ends, so
+// for half a round trip on average. Each batch costs system calls on both ends, so
 // their number grows with the round trip, and their rate stays bounded.
 const (
-	MaxFlights = 32 // maximum number of outstanding flights
+	MaxBatchesInFlight = 32 // maximum number of outstanding batches
 
-	minFarFlights = 4                      // number of flights that every far node may have
-	timePerFlight = 250 * time.Microsecond // a far node gets one flight for each such part of its round trip
+	minFarBatches = 4                      // number of batches that every far node may have
+	timePerBatch  = 250 * time.Microsecond // a far node gets one batch for each such part of its round trip
 
 	farLatency = 500 * time.Microsecond // round trip from which a node is far
-	// Large flights are slow even on a nearby node, which needs 2.5 to 5 µs per script
+	// Large batches are slow even on a nearby node, which needs 2.5 to 5 µs per script
 	// call. Each operation therefore raises the threshold by twice the higher figure.
 	timePerOp = 10 * time.Microsecond
 )
 
-// A distance decides, from the latencies on a connection, how many flights may be outstanding.
+// A distance decides, from the latencies on a connection, how many batches may be outstanding.
 type distance struct {
 	roundTrip time.Duration // the shortest so far
 	far       bool
 }
 
-// observe records the latency of a flight with the given number of operations.
+// observe records the latency of a batch with the given number of operations.
 //
-// The node becomes nearby if that latency is below the threshold for the flight's size. It
+// The node becomes nearby if that latency is below the threshold for the batch's size. It
 // becomes far again only if even its shortest round trip reaches the threshold, so a nearby
 // node never becomes far by being slow.
 func (d *distance) observe(latency time.Duration, operations int) {
@@ -39,10 +39,10 @@ func (d *distance) observe(latency time.Duration, operations int) {
 	}
 }
 
-// flightLimit returns how many flights may be outstanding, not counting followers.
-func (d *distance) flightLimit() int {
+// batchLimit returns how many batches may be outstanding, not counting followers.
+func (d *distance) batchLimit() int {
 	if !d.far {
 		return 1
 	}
-	return int(min(max(d.roundTrip/timePerFlight, minFarFlights), MaxFlights))
+	return int(min(max(d.roundTrip/timePerBatch, minFarBatches), MaxBatchesInFlight))
 }

@@ -163,7 +163,7 @@ var errOverdue = errors.New("reply overdue; switching to a new connection")
 // calls end with errOverdue and closes conn.
 func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.CancelCauseFunc) {
 	timer := l.Clock.NewTimer(IdlePing)
-	timer.Stop() // until a flight is outstanding
+	timer.Stop() // until a batch is outstanding
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		oldest, left := l.untilOverdue(2 * conn.Peer().RoundTrip)
@@ -175,7 +175,7 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 			switch {
 			case err != nil:
 				timer.Reset(l.stallPause(begun))
-			case l.hasFlightSentBy(oldest):
+			case l.hasBatchSentBy(oldest):
 				l.successor = next
 				end(errOverdue)
 				conn.Close()
@@ -208,16 +208,16 @@ func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 // wakeStallWatcher ends the current or next pause of watchForStall.
 func (l *Lane) wakeStallWatcher() { signal(l.stallWake) }
 
-// untilOverdue returns the send time of the oldest outstanding flight and the
+// untilOverdue returns the send time of the oldest outstanding batch and the
 // delay until the next check, which is not positive if the reply is overdue.
-// With no flight outstanding, it returns zeros, and the next flight wakes
+// With no batch outstanding, it returns zeros, and the next batch wakes
 // watchForStall.
 //
 // A reply is overdue after half of the callers' node timeout or after the
 // duration usual, whichever is longer. Until the connection has completed a
-// flight, it is kept for at least BarredPause, because the node may just be slow. If followers
-// have raised the load above MaxFlight, the time counts from the latest reply: on a node with
-// little throughput, a flight also waits for those before it, and resends would add to the load.
+// batch, it is kept for at least BarredPause, because the node may just be slow. If followers
+// have raised the load above MaxBatchSize, the time counts from the latest reply: on a node with
+// little throughput, a batch also waits for those before it, and resends would add to the load.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -226,7 +226,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	if l.unwatched {
 		return clock.Instant{}, 0
 	}
-	oldest = l.flights[0].sentAt
+	oldest = l.batches[0].sentAt
 	callerLimit := l.Late / 2
 	if !l.cannotKill {
 		callerLimit = min(callerLimit, max(l.minTimeout/2, minProbeDelay))
@@ -238,18 +238,18 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	}
 	silence := now.Lower(oldest)
 	followed := l.followers > 0 || !l.distance.far // a nearby node has no other source of load
-	if followed && l.flights[0].load > MaxFlight {
+	if followed && l.batches[0].load > MaxBatchSize {
 		silence = min(silence, l.sinceStart(now)-l.repliedAt)
 	}
 	return oldest, min(limit-silence, usual)
 }
 
-// hasFlightSentBy reports whether a flight sent at or before sentAt is
+// hasBatchSentBy reports whether a batch sent at or before sentAt is
 // outstanding.
-func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
+func (l *Lane) hasBatchSentBy(sentAt clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.inFlight() && sentAt.Lower(l.flights[0].sentAt) >= 0
+	return l.inFlight() && sentAt.Lower(l.batches[0].sentAt) >= 0
 }
 
 // replaceLink records whether the previous connection's commands may still run,

@@ -5,7 +5,7 @@ import "github.com/quorumlock/quorumlock/redlock/node"
 // A waiterSet records which waiters may have an entry in a key's queue on the node. For each
 // waiter's ID, it counts the acquires that are queued or have been sent.
 //
-// A waiter leaves with a release, which takes a flight of its own on that key. A slow node
+// A waiter leaves with a release, which takes a batch of its own on that key. A slow node
 // cannot carry them all, but an entry that it keeps delays the next waiter. So a lane sends
 // exactly those that may be needed.
 type waiterSet map[string]int

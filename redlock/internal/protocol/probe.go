@@ -127,13 +127,13 @@ func (e *Electorate) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant
 
 // NeedsProbe reports whether a batch must be followed by a probe: if it is a
 // health check, or has an operation whose grant gives or prolongs a lease.
-func NeedsProbe(flight []*node.Op) bool {
-	for _, op := range flight {
+func NeedsProbe(batch []*node.Op) bool {
+	for _, op := range batch {
 		if givesLease(op.Kind) {
 			return true
 		}
 	}
-	return len(flight) == 0
+	return len(batch) == 0
 }
 
 // Revoke turns the grants of a batch whose probe failed or got no reply into
@@ -141,9 +141,9 @@ func NeedsProbe(flight []*node.Op) bool {
 //
 // A revoked acquire may be sent again. A later release of its token therefore
 // becomes unknown too: otherwise the key would be set again and never deleted.
-func Revoke(flight []*node.Op, err error) {
+func Revoke(batch []*node.Op, err error) {
 	revoked := map[node.Token]bool{}
-	for _, op := range flight {
+	for _, op := range batch {
 		if op.Reply.Vote == quorum.Granted && givesLease(op.Kind) {
 			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
 			revoked[op.Token] = revoked[op.Token] || op.Kind == node.OpAcquire

@@ -290,7 +290,7 @@ func TestDelayNeverFailsProbe(t *testing.T) {
 	for _, rate := range []float64{0.5, 1, 1.0099} {
 		w := newWatched()
 		w.connect()
-		var flights [4]struct {
+		var batches [4]struct {
 			step  int
 			probe Probe
 			ttl   int64
@@ -299,7 +299,7 @@ func TestDelayNeverFailsProbe(t *testing.T) {
 		for range 100_000 {
 			d := time.Duration(random.Int64N(int64(time.Millisecond) << random.IntN(17)))
 			w.real, w.age = w.real.Add(d), w.age+time.Duration(float64(d)*rate)
-			f := &flights[random.IntN(len(flights))]
+			f := &batches[random.IntN(len(batches))]
 			f.step++
 			switch f.step % 4 {
 			case 1:
@@ -321,13 +321,13 @@ func TestRevokeKeepsOtherReplies(t *testing.T) {
 	why := errors.New("no probe")
 	for kind := node.OpAcquire; kind <= node.OpSwap; kind++ {
 		grants := kind != node.OpRelease && kind != node.OpInspect
-		flight := []*node.Op{{Kind: kind, Reply: node.Reply{Vote: quorum.Granted}}, {Kind: kind, Reply: node.Reply{Vote: quorum.Denied}}}
-		if NeedsProbe(flight) != grants {
+		batch := []*node.Op{{Kind: kind, Reply: node.Reply{Vote: quorum.Granted}}, {Kind: kind, Reply: node.Reply{Vote: quorum.Denied}}}
+		if NeedsProbe(batch) != grants {
 			t.Errorf("%v: NeedsProbe is %t", kind, !grants)
 		}
-		Revoke(flight, why)
-		if revoked := flight[0].Reply == (node.Reply{Vote: quorum.Unknown, Err: why}); revoked != grants || flight[1].Reply.Vote != quorum.Denied {
-			t.Errorf("%v: got %v and %v", kind, flight[0].Reply, flight[1].Reply)
+		Revoke(batch, why)
+		if revoked := batch[0].Reply == (node.Reply{Vote: quorum.Unknown, Err: why}); revoked != grants || batch[1].Reply.Vote != quorum.Denied {
+			t.Errorf("%v: got %v and %v", kind, batch[0].Reply, batch[1].Reply)
 		}
 	}
 	granted := node.Reply{Vote: quorum.Granted}

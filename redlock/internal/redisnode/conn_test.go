@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -40,19 +40,19 @@ func TestConnNeverReconnects(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
-				n := New(flighttest.FakeOptions(s, 0))
-				c := flighttest.Connect(t, n, flighttest.Limit)
-				flighttest.Send(t, c, flighttest.Acquire("before", "t", time.Hour))
+				n := New(batchtest.FakeOptions(s, 0))
+				c := batchtest.Connect(t, n, batchtest.Limit)
+				batchtest.Send(t, c, batchtest.Acquire("before", "t", time.Hour))
 				end(s)
 				for i := range 3 {
-					flight := flighttest.Of(flighttest.Acquire("after", "t", time.Hour))
-					if err := c.Send(t.Context(), flight); err == nil {
-						t.Errorf("flight %d succeeded on a failed connection", i)
+					batch := batchtest.Of(batchtest.Acquire("after", "t", time.Hour))
+					if err := c.Send(t.Context(), batch); err == nil {
+						t.Errorf("batch %d succeeded on a failed connection", i)
 					}
-					if flight[0].Reply.Vote != quorum.Unknown {
-						t.Errorf("flight %d on a failed connection: got %s, want unknown", i, flighttest.FormatReplies(flight))
+					if batch[0].Reply.Vote != quorum.Unknown {
+						t.Errorf("batch %d on a failed connection: got %s, want unknown", i, batchtest.FormatReplies(batch))
 					}
-					// Remove the fault. Later flights must still fail.
+					// Remove the fault. Later batches must still fail.
 					s.Continue()
 					s.Reply("*", "")
 				}
@@ -68,7 +68,7 @@ func TestConnNeverReconnects(t *testing.T) {
 				if s.Accepted() != 1 || s.Conns() != 0 {
 					t.Errorf("%d connections were made, %d are open", s.Accepted(), s.Conns())
 				}
-				flighttest.Send(t, flighttest.Connect(t, n, flighttest.Limit), flighttest.Acquire("anew", "t", time.Hour))
+				batchtest.Send(t, batchtest.Connect(t, n, batchtest.Limit), batchtest.Acquire("anew", "t", time.Hour))
 			})
 		})
 	}
@@ -77,13 +77,13 @@ func TestConnNeverReconnects(t *testing.T) {
 func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		n := New(flighttest.FakeOptions(s, 0))
-		old := flighttest.Connect(t, n, flighttest.Limit)
+		n := New(batchtest.FakeOptions(s, 0))
+		old := batchtest.Connect(t, n, batchtest.Limit)
 		s.Late(time.Minute)
-		go old.Send(context.Background(), flighttest.Of(flighttest.Acquire("late", "t", time.Hour)))
+		go old.Send(context.Background(), batchtest.Of(batchtest.Acquire("late", "t", time.Hour)))
 		synctest.Wait()
 		s.Late(0)
-		c := flighttest.Connect(t, n, flighttest.Limit)
+		c := batchtest.Connect(t, n, batchtest.Limit)
 		if c.Peer().RunID == "" || c.Peer().RunID != old.Peer().RunID || c.Peer().ID == old.Peer().ID {
 			t.Errorf("peers %+v and %+v", old.Peer(), c.Peer())
 		}
@@ -93,7 +93,7 @@ func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Minute)
-		if left := flighttest.KeysOn(s); left != nil {
+		if left := batchtest.KeysOn(s); left != nil {
 			t.Errorf("leftover keys: %q", left)
 		}
 		if s.Conns() != 1 {
@@ -110,21 +110,21 @@ func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
 	})
 }
 
-// The timeout applies to each flight separately, and starts when the flight is
+// The timeout applies to each batch separately, and starts when the batch is
 // sent.
-func TestConnTimeoutAppliesPerFlight(t *testing.T) {
+func TestConnTimeoutAppliesPerBatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const limit = 300 * time.Millisecond
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), limit)
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), limit)
 		for i := range 3 {
 			time.Sleep(2 * limit)
-			flighttest.Send(t, c, flighttest.Acquire(fmt.Sprint(i), "t", time.Hour))
+			batchtest.Send(t, c, batchtest.Acquire(fmt.Sprint(i), "t", time.Hour))
 		}
 		s.Hang()
 		time.Sleep(2 * limit)
 		began := time.Now()
-		if err := c.Send(t.Context(), flighttest.Of(flighttest.Acquire("k", "t", time.Hour))); err == nil || time.Since(began) != limit {
+		if err := c.Send(t.Context(), batchtest.Of(batchtest.Acquire("k", "t", time.Hour))); err == nil || time.Since(began) != limit {
 			t.Errorf("got %v after %v, want an error after %v", err, time.Since(began), limit)
 		}
 	})
@@ -134,13 +134,13 @@ func TestConnTimeoutAppliesPerFlight(t *testing.T) {
 func TestPingWorksInRESP2AndRESP3(t *testing.T) {
 	for _, proto := range []int{2, 3} {
 		s := newRespServer(t, respfake.Options{})
-		o := flighttest.FakeOptions(s, 0)
+		o := batchtest.FakeOptions(s, 0)
 		o.Protocol, o.DialTimeout = proto, hangTimeout
-		c := flighttest.Connect(t, New(o), flighttest.Limit)
+		c := batchtest.Connect(t, New(o), batchtest.Limit)
 		if err := c.Send(t.Context(), nil); err != nil {
 			t.Errorf("RESP%d: %v", proto, err)
 		}
-		flighttest.Send(t, c, flighttest.Acquire("k", "t", time.Minute))
+		batchtest.Send(t, c, batchtest.Acquire("k", "t", time.Minute))
 	}
 }
 
@@ -159,7 +159,7 @@ func TestPromotedNodeStaysUpWhenItDropsReplicationHistory(t *testing.T) {
 		return strings.Contains(fmt.Sprint(s.do(t, "info", "replication")), "master_link_status:up")
 	})
 	s.do(t, "replicaof", "no", "one")
-	conn := flighttest.Connect(t, s.node(), hangTimeout)
+	conn := batchtest.Connect(t, s.node(), hangTimeout)
 	if conn.Peer().ReplicationID == "" {
 		t.Fatal("the node does not report that it was promoted")
 	}
@@ -171,9 +171,9 @@ func TestPromotedNodeStaysUpWhenItDropsReplicationHistory(t *testing.T) {
 }
 
 // A Redis connection must return the same replies as nodetest.Node, which
-// replaces Redis in other tests. Sending many flights also checks that reused
-// buffers carry no state from one flight to the next.
-func TestFlightRepliesMatchModelNode(t *testing.T) {
+// replaces Redis in other tests. Sending many batches also checks that reused
+// buffers carry no state from one batch to the next.
+func TestBatchRepliesMatchModelNode(t *testing.T) {
 	for name, test := range map[string]struct {
 		server respfake.Options
 		proto  int
@@ -188,30 +188,30 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, test.server)
-				o := flighttest.FakeOptions(s, 0)
+				o := batchtest.FakeOptions(s, 0)
 				o.Protocol = test.proto
-				c := flighttest.Connect(t, New(o), flighttest.Limit)
+				c := batchtest.Connect(t, New(o), batchtest.Limit)
 				// Load the scripts first, because a resend after NOSCRIPT runs
 				// out of order.
-				flighttest.Send(t, c, flighttest.Extend("scripts", "t", time.Hour), flighttest.Release("scripts", "t"))
-				flighttest.Send(t, c, flighttest.Fenced(flighttest.Acquire("scripts", "t", time.Hour), 1), flighttest.Stamp("scripts", "t", 2))
-				flighttest.Send(t, c, flighttest.Release("scripts", "t"))
-				model := flighttest.Connect(t, nodetest.New("model"), flighttest.Limit)
+				batchtest.Send(t, c, batchtest.Extend("scripts", "t", time.Hour), batchtest.Release("scripts", "t"))
+				batchtest.Send(t, c, batchtest.Fenced(batchtest.Acquire("scripts", "t", time.Hour), 1), batchtest.Stamp("scripts", "t", 2))
+				batchtest.Send(t, c, batchtest.Release("scripts", "t"))
+				model := batchtest.Connect(t, nodetest.New("model"), batchtest.Limit)
 				rng := rand.New(rand.NewPCG(1, 2))
-				sizes := []int{1, 1, 2, 3, 40, lane.MaxFlight}
+				sizes := []int{1, 1, 2, 3, 40, lane.MaxBatchSize}
 				for n := range 150 {
-					flight := randomFlight(rng, sizes[rng.IntN(len(sizes))])
-					same := make([]node.Op, len(flight))
-					for i, op := range flight {
+					batch := randomBatch(rng, sizes[rng.IntN(len(sizes))])
+					same := make([]node.Op, len(batch))
+					for i, op := range batch {
 						same[i] = *op
 					}
-					want := flighttest.Send(t, model, same...)
-					if err := c.Send(t.Context(), flight); err != nil {
+					want := batchtest.Send(t, model, same...)
+					if err := c.Send(t.Context(), batch); err != nil {
 						t.Fatal(err)
 					}
-					for i, op := range flight {
+					for i, op := range batch {
 						if op.Reply != want[i].Reply {
-							t.Fatalf("flight %d, %v of %q by %q: %+v, want %+v", n, op.Kind, op.Key, string(op.Token), op.Reply, want[i].Reply)
+							t.Fatalf("batch %d, %v of %q by %q: %+v, want %+v", n, op.Kind, op.Key, string(op.Token), op.Reply, want[i].Reply)
 						}
 					}
 					time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond)
@@ -221,13 +221,13 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 	}
 }
 
-// randomFlight returns a random flight that a lane could send. It uses only
+// randomBatch returns a random batch that a lane could send. It uses only
 // three lock tokens, so that some operations match the key's holder.
-func randomFlight(rng *rand.Rand, size int) []*node.Op {
+func randomBatch(rng *rand.Rand, size int) []*node.Op {
 	acquired, released := make(map[string]bool), make(map[string]bool)
-	flight := make([]*node.Op, 0, size)
+	batch := make([]*node.Op, 0, size)
 	fenced := rng.IntN(2) == 0
-	for len(flight) < size {
+	for len(batch) < size {
 		op := node.Op{
 			Kind:  node.OpKind(rng.IntN(5)),
 			Key:   fmt.Sprint("k", rng.IntN(2*size)),
@@ -246,42 +246,42 @@ func randomFlight(rng *rand.Rand, size int) []*node.Op {
 		}
 		acquired[op.Key] = acquired[op.Key] || op.Kind == node.OpAcquire
 		released[op.Key] = op.Kind == node.OpRelease
-		flight = append(flight, &op)
+		batch = append(batch, &op)
 	}
-	slices.SortStableFunc(flight, func(a, b *node.Op) int { return int(a.Kind) - int(b.Kind) })
-	return flight
+	slices.SortStableFunc(batch, func(a, b *node.Op) int { return int(a.Kind) - int(b.Kind) })
+	return batch
 }
 
-func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
+func TestBatchRunsOperationsOnOneKeyInOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-		flighttest.Send(t, c, flighttest.Extend("w", "t", time.Second), flighttest.Release("w", "t")) // loads the scripts
-		flight := flighttest.Send(t, c,
-			flighttest.Acquire("k", "a", time.Second), flighttest.Acquire("k", "b", time.Second), flighttest.Acquire("k", "a", time.Second),
-			flighttest.Extend("k", "a", 2*time.Second), flighttest.Extend("k", "b", time.Hour), flighttest.Extend("k", "a", 5*time.Second), flighttest.Extend("k", "a", time.Second),
-			flighttest.Inspect("k"),
-			flighttest.Release("k", "b"), flighttest.Release("k", "a"))
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+		batchtest.Send(t, c, batchtest.Extend("w", "t", time.Second), batchtest.Release("w", "t")) // loads the scripts
+		batch := batchtest.Send(t, c,
+			batchtest.Acquire("k", "a", time.Second), batchtest.Acquire("k", "b", time.Second), batchtest.Acquire("k", "a", time.Second),
+			batchtest.Extend("k", "a", 2*time.Second), batchtest.Extend("k", "b", time.Hour), batchtest.Extend("k", "a", 5*time.Second), batchtest.Extend("k", "a", time.Second),
+			batchtest.Inspect("k"),
+			batchtest.Release("k", "b"), batchtest.Release("k", "a"))
 		want := "granted denied(a) granted" + " granted denied(a) granted granted" + " granted(a)" + " denied(a) granted"
-		if got := flighttest.FormatReplies(flight); got != want {
+		if got := batchtest.FormatReplies(batch); got != want {
 			t.Errorf("got replies %s, want %s", got, want)
 		}
-		if left := flight[7].Reply.Remaining; left != 5*time.Second {
+		if left := batch[7].Reply.Remaining; left != 5*time.Second {
 			t.Errorf("got TTL %v after the extensions, want 5s", left)
 		}
-		if left := flighttest.KeysOn(s); left != nil {
+		if left := batchtest.KeysOn(s); left != nil {
 			t.Errorf("keys left: %q", left)
 		}
 	})
 }
 
-// If the connection fails partway through a flight, the replies already
+// If the connection fails partway through a batch, the replies already
 // received remain valid. The rest must be Unknown, and must not be left over
-// from the previous flight.
-func TestMissingFlightRepliesAreUnknown(t *testing.T) {
+// from the previous batch.
+func TestMissingBatchRepliesAreUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		o := flighttest.FakeOptions(s, 0)
+		o := batchtest.FakeOptions(s, 0)
 		var socket *shortConn
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c, err := s.Dialer()(ctx, network, addr)
@@ -289,27 +289,27 @@ func TestMissingFlightRepliesAreUnknown(t *testing.T) {
 			return socket, err
 		}
 		for received := range 10 {
-			c := flighttest.Connect(t, New(o), flighttest.Limit)
+			c := batchtest.Connect(t, New(o), batchtest.Limit)
 			var before, after []node.Op
 			for i := range 10 {
-				before = append(before, flighttest.Acquire(fmt.Sprint("a", received, "/", i), "t", time.Hour))
-				after = append(after, flighttest.Acquire(fmt.Sprint("b", received, "/", i), "t", time.Hour))
+				before = append(before, batchtest.Acquire(fmt.Sprint("a", received, "/", i), "t", time.Hour))
+				after = append(after, batchtest.Acquire(fmt.Sprint("b", received, "/", i), "t", time.Hour))
 			}
-			flighttest.Send(t, c, before...)
+			batchtest.Send(t, c, before...)
 			socket.left = received*len("$-1\r\n") + 2
-			flight := flighttest.Of(after...)
-			err := c.Send(t.Context(), flight)
+			batch := batchtest.Of(after...)
+			err := c.Send(t.Context(), batch)
 			if !errors.Is(err, net.ErrClosed) {
 				t.Fatalf("got %v, want net.ErrClosed", err)
 			}
-			for i, op := range flight {
+			for i, op := range batch {
 				switch r := op.Reply; {
 				case i < received && r != node.Reply{Vote: quorum.Granted}:
 					t.Errorf("connection closed after %d replies: reply %d is %+v, want Granted", received, i, r)
 				case i >= received && (r.Vote != quorum.Unknown || !errors.Is(r.Err, net.ErrClosed)):
 					t.Errorf("connection closed after %d replies: reply %d is %+v, want Unknown with net.ErrClosed", received, i, r)
 				}
-				if flighttest.TokenOn(s, op.Key) != "t" {
+				if batchtest.TokenOn(s, op.Key) != "t" {
 					t.Errorf("test is ineffective: the node did not set %q", op.Key)
 				}
 			}
@@ -345,28 +345,28 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 		"lost":  func(s *respfake.Server, command string) { s.Lose(1, command) },
 		"muted": func(s *respfake.Server, command string) { s.Mute(1, command) },
 	} {
-		for _, op := range []node.Op{flighttest.Acquire("k", "t", time.Minute), flighttest.Extend("k", "t", time.Minute), flighttest.Inspect("k"), flighttest.Release("k", "t")} {
+		for _, op := range []node.Op{batchtest.Acquire("k", "t", time.Minute), batchtest.Extend("k", "t", time.Minute), batchtest.Inspect("k"), batchtest.Release("k", "t")} {
 			t.Run(fmt.Sprintf("%s %s", op.Kind, name), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
-					n := New(flighttest.FakeOptions(s, 0))
-					warm := flighttest.Connect(t, n, flighttest.Limit)
-					flighttest.Send(t, warm, flighttest.Acquire("k", "t", time.Minute), flighttest.Extend("w", "t", time.Minute), flighttest.Release("w", "t")) // loads the scripts
+					n := New(batchtest.FakeOptions(s, 0))
+					warm := batchtest.Connect(t, n, batchtest.Limit)
+					batchtest.Send(t, warm, batchtest.Acquire("k", "t", time.Minute), batchtest.Extend("w", "t", time.Minute), batchtest.Release("w", "t")) // loads the scripts
 					warm.Close()
 
 					command := map[node.OpKind]string{node.OpAcquire: "set", node.OpExtend: "eval", node.OpInspect: "pttl", node.OpRelease: "evalsha"}[op.Kind]
-					c := flighttest.Connect(t, n, 300*time.Millisecond)
+					c := batchtest.Connect(t, n, 300*time.Millisecond)
 					before := len(s.Log(command))
 					fault(s, command)
-					flight := flighttest.Of(op)
+					batch := batchtest.Of(op)
 					start := time.Now()
-					if err := c.Send(t.Context(), flight); err == nil {
+					if err := c.Send(t.Context(), batch); err == nil {
 						t.Error("Send returned nil, want a connection error")
 					}
 					if took := time.Since(start); took > 300*time.Millisecond {
 						t.Errorf("Send took %v, want at most 300ms", took)
 					}
-					if r := flight[0].Reply; r.Vote != quorum.Unknown || r.Err == nil {
+					if r := batch[0].Reply; r.Vote != quorum.Unknown || r.Err == nil {
 						t.Errorf("got reply %+v, want Unknown with an error", r)
 					}
 					time.Sleep(time.Minute)
@@ -383,18 +383,18 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 }
 
 // An acquire that is rejected for its syntax is normally resent after the rest
-// of its flight. If the flight also contains its release, resending it would
+// of its batch. If the batch also contains its release, resending it would
 // leave the key set.
 func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		infoDenied := map[string]respfake.User{"default": {Deny: []string{"info"}}}
 		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: infoDenied})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-		flight := flighttest.Send(t, c, flighttest.Acquire("gone", "t", time.Hour), flighttest.Acquire("stays", "t", time.Hour), flighttest.Release("gone", "t"))
-		if flight[0].Reply.Vote != quorum.Unknown || flight[1].Reply.Vote != quorum.Granted {
-			t.Errorf("got replies %s, want the first unknown and the second granted", flighttest.FormatReplies(flight))
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+		batch := batchtest.Send(t, c, batchtest.Acquire("gone", "t", time.Hour), batchtest.Acquire("stays", "t", time.Hour), batchtest.Release("gone", "t"))
+		if batch[0].Reply.Vote != quorum.Unknown || batch[1].Reply.Vote != quorum.Granted {
+			t.Errorf("got replies %s, want the first unknown and the second granted", batchtest.FormatReplies(batch))
 		}
-		if got := flighttest.KeysOn(s); !slices.Equal(got, []string{"stays"}) {
+		if got := batchtest.KeysOn(s); !slices.Equal(got, []string{"stays"}) {
 			t.Errorf("the node holds %q", got)
 		}
 	})
@@ -403,8 +403,8 @@ func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
 // A release that is resent after NOSCRIPT can run after the next acquire of its
 // key. That must neither leave the old token behind nor delete the new one.
 func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
-	plain := func(token node.Token) node.Op { return flighttest.Acquire("k", token, time.Hour) }
-	counted := func(token node.Token) node.Op { return flighttest.Fenced(plain(token), 0) }
+	plain := func(token node.Token) node.Op { return batchtest.Acquire("k", token, time.Hour) }
+	counted := func(token node.Token) node.Op { return batchtest.Fenced(plain(token), 0) }
 	for name, test := range map[string]struct {
 		forget  bool
 		acquire func(node.Token) node.Op
@@ -419,17 +419,17 @@ func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
-				c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-				flighttest.Send(t, c, test.acquire("older"))
-				flighttest.Send(t, c, flighttest.Release("k", "older"))
-				flighttest.Send(t, c, test.acquire("old"))
+				c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+				batchtest.Send(t, c, test.acquire("older"))
+				batchtest.Send(t, c, batchtest.Release("k", "older"))
+				batchtest.Send(t, c, test.acquire("old"))
 				if test.forget {
-					flighttest.FlushScripts(t, s)
+					batchtest.FlushScripts(t, s)
 				}
-				if got := flighttest.FormatReplies(flighttest.Send(t, c, flighttest.Release("k", "old"), test.acquire("new"))); got != test.want {
+				if got := batchtest.FormatReplies(batchtest.Send(t, c, batchtest.Release("k", "old"), test.acquire("new"))); got != test.want {
 					t.Errorf("got replies %s, want %s", got, test.want)
 				}
-				if got := flighttest.TokenOn(s, "k"); got != test.holder {
+				if got := batchtest.TokenOn(s, "k"); got != test.holder {
 					t.Errorf("the node holds %q, want %q", got, test.holder)
 				}
 			})
@@ -444,23 +444,23 @@ func TestClusterMemberWorks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": user}})
-				c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+				c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
 				for range 3 {
 					var acquires, extends, releases []node.Op
 					for _, key := range keys {
-						acquires = append(acquires, flighttest.Acquire(key, "t", time.Second))
-						extends = append(extends, flighttest.Extend(key, "t", time.Minute))
-						releases = append(releases, flighttest.Release(key, "t"))
+						acquires = append(acquires, batchtest.Acquire(key, "t", time.Second))
+						extends = append(extends, batchtest.Extend(key, "t", time.Minute))
+						releases = append(releases, batchtest.Release(key, "t"))
 					}
-					all := flighttest.Send(t, c, slices.Concat(acquires, extends)...)
-					all = append(all, flighttest.Send(t, c, releases...)...)
+					all := batchtest.Send(t, c, slices.Concat(acquires, extends)...)
+					all = append(all, batchtest.Send(t, c, releases...)...)
 					for _, op := range all {
 						if op.Reply.Vote != quorum.Granted {
-							t.Errorf("%v of %q: %s", op.Kind, op.Key, flighttest.FormatReplies(flighttest.Of(*op)))
+							t.Errorf("%v of %q: %s", op.Kind, op.Key, batchtest.FormatReplies(batchtest.Of(*op)))
 						}
 					}
 				}
-				if left := flighttest.KeysOn(s); left != nil {
+				if left := batchtest.KeysOn(s); left != nil {
 					t.Errorf("keys left: %q", left)
 				}
 				crossed := slices.DeleteFunc(s.Log(), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "CROSSSLOT") })
@@ -476,26 +476,26 @@ func TestClusterMemberWorks(t *testing.T) {
 }
 
 // Redis checks all of a script's keys against the ACL before running it. A
-// denied key must not fail the other operations in its flight.
-func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
+// denied key must not fail the other operations in its batch.
+func TestACLDeniedKeyDoesNotFailBatch(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	s.useACLUser(t, slices.Concat(flighttest.ACLRequired, flighttest.ACLOptional, []string{"resetkeys", "~ours:*"})...)
-	c := flighttest.Connect(t, s.node(), hangTimeout)
+	s.useACLUser(t, slices.Concat(batchtest.ACLRequired, batchtest.ACLOptional, []string{"resetkeys", "~ours:*"})...)
+	c := batchtest.Connect(t, s.node(), hangTimeout)
 	for _, scripted := range []string{"unknown", "known"} { // whether the node has cached the scripts
 		s.do(t, "set", "theirs", "t")
 		for _, step := range []struct {
-			what   string
-			flight []*node.Op
-			want   string // expected reply for each permitted key
+			what  string
+			batch []*node.Op
+			want  string // expected reply for each permitted key
 		}{
-			{"acquire", flighttest.Send(t, c, flighttest.Acquire("ours:1", "t", time.Minute), flighttest.Acquire("theirs", "t", time.Minute), flighttest.Acquire("ours:2", "t", time.Minute)), "granted"},
-			{"extend", flighttest.Send(t, c, flighttest.Extend("ours:1", "t", time.Hour), flighttest.Extend("theirs", "t", time.Hour), flighttest.Extend("ours:2", "t", time.Hour)), "granted"},
-			{"inspect", flighttest.Send(t, c, flighttest.Inspect("ours:1"), flighttest.Inspect("theirs"), flighttest.Inspect("ours:2")), "granted(t)"},
-			{"release", flighttest.Send(t, c, flighttest.Release("ours:1", "t"), flighttest.Release("theirs", "t"), flighttest.Release("ours:2", "t")), "granted"},
+			{"acquire", batchtest.Send(t, c, batchtest.Acquire("ours:1", "t", time.Minute), batchtest.Acquire("theirs", "t", time.Minute), batchtest.Acquire("ours:2", "t", time.Minute)), "granted"},
+			{"extend", batchtest.Send(t, c, batchtest.Extend("ours:1", "t", time.Hour), batchtest.Extend("theirs", "t", time.Hour), batchtest.Extend("ours:2", "t", time.Hour)), "granted"},
+			{"inspect", batchtest.Send(t, c, batchtest.Inspect("ours:1"), batchtest.Inspect("theirs"), batchtest.Inspect("ours:2")), "granted(t)"},
+			{"release", batchtest.Send(t, c, batchtest.Release("ours:1", "t"), batchtest.Release("theirs", "t"), batchtest.Release("ours:2", "t")), "granted"},
 		} {
-			for i, op := range step.flight {
-				got := flighttest.FormatReplies(flighttest.Of(*op))
+			for i, op := range step.batch {
+				got := batchtest.FormatReplies(batchtest.Of(*op))
 				if theirs := i == 1; !theirs && got != step.want || theirs && !strings.Contains(got, "NOPERM") {
 					t.Errorf("scripts %s: %s of %q: %s", scripted, step.what, op.Key, got)
 				}

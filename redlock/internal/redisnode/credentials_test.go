@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 )
 
 // After a password change, a real server accepts the new password on the
@@ -18,12 +18,12 @@ func TestRealServerAcceptsRotatedCredentials(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	s.do(t, "acl", "setuser", "locker", "on", ">first", "~*", "+@all")
-	tokens := &flighttest.Issuer{Current: auth.NewBasicCredentials("locker", "first")}
+	tokens := &batchtest.Issuer{Current: auth.NewBasicCredentials("locker", "first")}
 	s.options.StreamingCredentialsProvider = tokens
-	c := flighttest.Connect(t, s.node(), hangTimeout)
+	c := batchtest.Connect(t, s.node(), hangTimeout)
 	s.do(t, "acl", "setuser", "locker", "resetpass", ">second")
 	tokens.Issue("locker", "second")
-	if got := flighttest.FormatReplies(flighttest.Send(t, c, flighttest.Acquire("k", "t", time.Minute))); got != "granted" {
+	if got := batchtest.FormatReplies(batchtest.Send(t, c, batchtest.Acquire("k", "t", time.Minute))); got != "granted" {
 		t.Error(got)
 	}
 	s.do(t, "acl", "setuser", "locker", "resetpass", ">third")

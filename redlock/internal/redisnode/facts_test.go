@@ -9,25 +9,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 func TestAuditKeepsOtherConnectionsOpen(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	bystander := flighttest.Connect(t, s.node(), hangTimeout)
-	if _, err := flighttest.Connect(t, s.node(), hangTimeout).Facts(t.Context(), "nobody's", clock.System{}); err != nil {
+	bystander := batchtest.Connect(t, s.node(), hangTimeout)
+	if _, err := batchtest.Connect(t, s.node(), hangTimeout).Facts(t.Context(), "nobody's", clock.System{}); err != nil {
 		t.Fatal(err)
 	}
-	flighttest.Send(t, bystander, flighttest.Acquire("k", "t", time.Minute))
+	batchtest.Send(t, bystander, batchtest.Acquire("k", "t", time.Minute))
 }
 
 // The round-trip time limits the accuracy of a node's measured clock offset.
 func TestFactsReportClockOffsetWithUncertainty(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
 		s.Lag(30 * time.Millisecond)
 		clk := clock.NewSkewed(1)
 		clk.Step(-2 * time.Second)
@@ -53,8 +53,8 @@ func TestFactsHasNoSideEffects(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, o)
 				s.Do(0, func(tx *respfake.Tx) { tx.Push("theirs", "v") })
-				flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit) // another client's connection
-				c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+				batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit) // another client's connection
+				c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
 				f, err := c.Facts(t.Context(), "nobody's", clock.NewSkewed(1))
 				if err != nil {
 					t.Fatal(err)
@@ -62,7 +62,7 @@ func TestFactsHasNoSideEffects(t *testing.T) {
 				if len(f.Refused) > 0 && !strings.HasPrefix(f.Refused[0], "cluster|") || f.RefusedKey+f.RefusedWrites+f.RefusedInfo != "" || f.RunID == "" || f.Role != "master" || f.MaxMemoryPolicy != "noeviction" {
 					t.Errorf("%+v", f)
 				}
-				if got := flighttest.KeysOn(s); len(got) != 1 || got[0] != "theirs" {
+				if got := batchtest.KeysOn(s); len(got) != 1 || got[0] != "theirs" {
 					t.Errorf("the node holds %q", got)
 				}
 				if s.Accepted() != 2 || s.Conns() != 2 {

@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -53,12 +53,12 @@ func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 	if acl != nil {
 		s.useACLUser(t, acl...)
 	} else {
-		w.subscriber = flighttest.Connect(t, s.node(), hangTimeout).(node.FairConn)
+		w.subscriber = batchtest.Connect(t, s.node(), hangTimeout).(node.FairConn)
 		w.must(w.subscriber.Subscribe(t.Context(), "live"))
 	}
 	n, err := Bind(s.node(), Binding{FlagKey: flagKey})
 	w.must(err)
-	w.conn = flighttest.Connect(t, n, hangTimeout)
+	w.conn = batchtest.Connect(t, n, hangTimeout)
 
 	// Valkey reads the wall clock once per millisecond and extrapolates in between, so
 	// stop it at the start of a millisecond.
@@ -103,8 +103,8 @@ func (w *twin) put(key string, v nodetest.Value) {
 	w.compareKeys(fmt.Sprintf("put %q %+v", key, v))
 }
 
-// send executes ops as one flight, and returns them with the IDs that were notified.
-func (w *twin) send(ops ...node.Op) (flight []*node.Op, notified []string) {
+// send executes ops as one batch, and returns them with the IDs that were notified.
+func (w *twin) send(ops ...node.Op) (batch []*node.Op, notified []string) {
 	w.t.Helper()
 	var publish nodetest.Publisher
 	var want []string
@@ -116,11 +116,11 @@ func (w *twin) send(ops ...node.Op) (flight []*node.Op, notified []string) {
 			return channel == "live"
 		}
 	}
-	flight = flighttest.Send(w.t, w.conn, slices.Clone(ops)...)
+	batch = batchtest.Send(w.t, w.conn, slices.Clone(ops)...)
 	for i, op := range ops {
 		w.log = append(w.log, fmt.Sprintf("%d/%d: %v %q %s ttl=%v counter=%q fair=%v shared=%v restore=%v %+v",
 			i+1, len(ops), op.Kind, op.Key, string(op.Token), op.TTL, op.Counter, op.Fair, op.Shared, op.Restore, op.Waiter))
-		if got, want := describeReply(flight[i].Reply), describeReply(w.model.Execute(&op, w.now, w.refuse, publish)); got != want {
+		if got, want := describeReply(batch[i].Reply), describeReply(w.model.Execute(&op, w.now, w.refuse, publish)); got != want {
 			w.fail("reply", got, want)
 		}
 	}
@@ -139,7 +139,7 @@ func (w *twin) send(ops ...node.Op) (flight []*node.Op, notified []string) {
 		w.fail("notifications", notified, want)
 	}
 	w.compareKeys("sent")
-	return flight, slices.DeleteFunc(notified, isProbe)
+	return batch, slices.DeleteFunc(notified, isProbe)
 }
 
 func describeReply(r node.Reply) string {
@@ -195,7 +195,7 @@ func TestFairScriptMatchesModel(t *testing.T) {
 	}{
 		{"RESP2", 2, "", nil},
 		{"RESP3 with flag", 3, twinFlag, nil},
-		{"no right to publish", 2, "", slices.Concat(flighttest.ACLRequired, flighttest.ACLFenced, flighttest.ACLOptional)},
+		{"no right to publish", 2, "", slices.Concat(batchtest.ACLRequired, batchtest.ACLFenced, batchtest.ACLOptional)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -215,7 +215,7 @@ func TestFairScriptMatchesModel(t *testing.T) {
 					until := w.now.UnixMilli() + 500
 					w.put(pick(rng, key, node.QueueKey(key)), pick(rng, nodetest.Value{}, nodetest.Value{Text: "data", Until: until}, nodetest.Value{List: true, Until: until}))
 				default:
-					ops := w.randomFlight(rng, keys)
+					ops := w.randomBatch(rng, keys)
 					w.send(ops...)
 					w.send(ops...)
 				}
@@ -249,9 +249,9 @@ func TestFairScriptNamesQueuesLikeClient(t *testing.T) {
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-// randomFlight returns a flight that a lane could send: it is sorted by kind, and has
+// randomBatch returns a batch that a lane could send: it is sorted by kind, and has
 // either one exclusive operation or several shared ones for each key.
-func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []node.Op) {
+func (w *twin) randomBatch(rng *rand.Rand, keys []string) (ops []node.Op) {
 	fenced := rng.IntN(3) == 0
 	for _, key := range keys {
 		shared, n := !fenced && rng.IntN(2) == 0, rng.IntN(2)
@@ -309,11 +309,11 @@ func restoring(op node.Op) node.Op {
 // want sends op and checks its vote, followed by the IDs that it notified.
 func (w *twin) want(op node.Op, want string) node.Reply {
 	w.t.Helper()
-	flight, notified := w.send(op)
-	if got := strings.Join(append([]string{flight[0].Reply.Vote.String()}, notified...), " "); got != want {
+	batch, notified := w.send(op)
+	if got := strings.Join(append([]string{batch[0].Reply.Vote.String()}, notified...), " "); got != want {
 		w.t.Fatalf("%v %s: got %s, want %s", op.Kind, string(op.Token), got, want)
 	}
-	return flight[0].Reply
+	return batch[0].Reply
 }
 
 // wantReaders checks the readers' tokens and remaining times.
@@ -418,9 +418,9 @@ func TestFairScriptRules(t *testing.T) {
 			} {
 				w.put("k", v)
 				for _, op := range everyFairOp() {
-					flight, _ := w.send(op)
+					batch, _ := w.send(op)
 					leaves := op.Kind == node.OpRelease && op.Waiter != nil
-					if w.model["k"] != v || !leaves && flight[0].Reply.Vote != quorum.Denied {
+					if w.model["k"] != v || !leaves && batch[0].Reply.Vote != quorum.Denied {
 						w.fail("lock key", w.model["k"], v)
 					}
 				}
@@ -521,8 +521,8 @@ func TestFairScriptRules(t *testing.T) {
 			for i := range node.MaxWaiters + 2 {
 				ops = append(ops, waiting(writerOp(node.OpAcquire, "w", 1000), fmt.Sprint("live.", i)))
 			}
-			flight, _ := w.send(ops...)
-			if n, r := len(w.model.Waiters("k", w.now)), flight[len(ops)-1].Reply; n != node.MaxWaiters || r.Ahead != node.MaxWaiters || r.Ticket != node.MaxWaiters+1 {
+			batch, _ := w.send(ops...)
+			if n, r := len(w.model.Waiters("k", w.now)), batch[len(ops)-1].Reply; n != node.MaxWaiters || r.Ahead != node.MaxWaiters || r.Ticket != node.MaxWaiters+1 {
 				w.t.Errorf("the queue has %d waiters, and the last reply is %+v", n, r)
 			}
 			w.want(writerOp(node.OpRelease, "a", 0), "granted live.0")
@@ -560,12 +560,12 @@ func TestFairScriptRules(t *testing.T) {
 func TestRewritesNeverShortenReader(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	c := flighttest.Connect(t, s.node(), hangTimeout)
-	flighttest.Send(t, c, readerOp(node.OpAcquire, "a", 3_600_000))
+	c := batchtest.Connect(t, s.node(), hangTimeout)
+	batchtest.Send(t, c, readerOp(node.OpAcquire, "a", 3_600_000))
 	// The order of the two readings makes the first a lower bound, and the second an upper one.
 	const sum = " return now[1] * 1000 + math.floor(now[2] / 1000) + ttl"
 	before := s.do(t, "eval", "local now = redis.call('TIME') local ttl = redis.call('PTTL', 'k')"+sum, 0).(int64)
-	flighttest.Send(t, c, slices.Repeat([]node.Op{readerOp(node.OpAcquire, "b", 60_000), readerOp(node.OpExtend, "b", 60_000), readerOp(node.OpRelease, "b", 0)}, 1000)...)
+	batchtest.Send(t, c, slices.Repeat([]node.Op{readerOp(node.OpAcquire, "b", 60_000), readerOp(node.OpExtend, "b", 60_000), readerOp(node.OpRelease, "b", 0)}, 1000)...)
 	if after := s.do(t, "eval", "local ttl = redis.call('PTTL', 'k') local now = redis.call('TIME')"+sum, 0).(int64); after < before {
 		t.Errorf("the reader expires %d ms earlier", before-after)
 	}

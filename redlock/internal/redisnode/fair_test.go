@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -87,7 +87,7 @@ func TestReadInterpretsFairReplies(t *testing.T) {
 			next = ""
 		}
 		rest, err := readFairReply(&op, test.answer+next)
-		got := fmt.Sprintf("%s %d %d", flighttest.FormatReplies([]*node.Op{&op}), op.Reply.Ticket, op.Reply.Ahead)
+		got := fmt.Sprintf("%s %d %d", batchtest.FormatReplies([]*node.Op{&op}), op.Reply.Ticket, op.Reply.Ahead)
 		if l := op.Reply.Listing; l != nil {
 			got += fmt.Sprintf(" %d readers %v", len(l.Readers), l.Waiters)
 		}

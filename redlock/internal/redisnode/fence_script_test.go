@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -27,7 +27,7 @@ func TestFenceScripts(t *testing.T) {
 		checkFenceScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		checkFenceScripts(t, flighttest.FakeClient(t, newRespServer(t, respfake.Options{})))
+		checkFenceScripts(t, batchtest.FakeClient(t, newRespServer(t, respfake.Options{})))
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -19,13 +19,13 @@ import (
 func TestOnConnectRunsBeforeLockCommands(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		o := flighttest.FakeOptions(s, 0)
+		o := batchtest.FakeOptions(s, 0)
 		o.DB, o.ClientName = 3, "me"
 		o.OnConnect = func(ctx context.Context, c *redis.Conn) error {
 			return c.SetNX(ctx, "mine", "x", time.Minute).Err()
 		}
-		c := flighttest.Connect(t, New(o), flighttest.Limit)
-		flighttest.Send(t, c, flighttest.Acquire("k", "t", time.Minute))
+		c := batchtest.Connect(t, New(o), batchtest.Limit)
+		batchtest.Send(t, c, batchtest.Acquire("k", "t", time.Minute))
 		var order []string
 		for _, e := range s.Log() {
 			order = append(order, e.Name)
@@ -58,19 +58,19 @@ func TestConnPeerReportsPermittedIDs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
-				n := New(flighttest.FakeOptions(s, 0))
-				first, second := flighttest.Connect(t, n, flighttest.Limit), flighttest.Connect(t, n, flighttest.Limit)
+				n := New(batchtest.FakeOptions(s, 0))
+				first, second := batchtest.Connect(t, n, batchtest.Limit), batchtest.Connect(t, n, batchtest.Limit)
 				for i, c := range []node.Conn{first, second} {
 					p := c.Peer()
 					if (p.ID == int64(i+1)) != test.id || (p.ID == 0) == test.id || (p.RunID != "") != test.runID {
 						t.Errorf("connection %d: %+v", i+1, p)
 					}
-					if got := flighttest.FormatReplies(flighttest.Send(t, c, flighttest.Acquire(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
+					if got := batchtest.FormatReplies(batchtest.Send(t, c, batchtest.Acquire(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
 						t.Errorf("connection %d: %s", i+1, got)
 					}
 				}
 				s.Restart(false)
-				third := flighttest.Connect(t, n, flighttest.Limit)
+				third := batchtest.Connect(t, n, batchtest.Limit)
 				if p := third.Peer(); test.id && p.ID != 1 || test.runID && p.RunID == first.Peer().RunID {
 					t.Errorf("after a restart: %+v, before: %+v", p, first.Peer())
 				}

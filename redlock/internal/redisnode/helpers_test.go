@@ -8,12 +8,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 const (
-	hangTimeout = flighttest.HangTimeout
+	hangTimeout = batchtest.HangTimeout
 	maxTTLLimit = 365 * 24 * time.Hour // the longest TTL that a Locker accepts
 	secret      = "s3cret/p?ss#w@rd:%41"
 )
@@ -21,7 +21,7 @@ const (
 // newRespServer returns an in-memory Redis server with Go versions of the lock
 // scripts. It is closed when the test ends.
 func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
-	return flighttest.FakeServer(t, o, func(kind node.OpKind) string { return Scripts[kind].Source })
+	return batchtest.FakeServer(t, o, func(kind node.OpKind) string { return Scripts[kind].Source })
 }
 
 // A realServer is a Redis process together with an unrestricted admin client.
@@ -35,7 +35,7 @@ type realServer struct {
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
 	s := redisproc.StartForTest(t, o).Server
-	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, flighttest.Admin(t, s.Addr())}
+	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, batchtest.Admin(t, s.Addr())}
 }
 
 // node returns a node that connects with s.options.
@@ -44,17 +44,17 @@ func (s *realServer) node() node.Node { return New(&s.options) }
 // do runs a command on the admin client and fails the test on error.
 func (s *realServer) do(t testing.TB, args ...any) any {
 	t.Helper()
-	return flighttest.Do(t, s.admin, args...)
+	return batchtest.Do(t, s.admin, args...)
 }
 
 // keys returns all keys in the database that s.options selects.
 func (s *realServer) keys(t testing.TB) []string {
 	t.Helper()
-	return flighttest.Keys(t, s.admin, s.options.DB)
+	return batchtest.Keys(t, s.admin, s.options.DB)
 }
 
 // useACLUser makes s.options log in as a user that may run only commands.
 func (s *realServer) useACLUser(t testing.TB, commands ...string) {
 	t.Helper()
-	flighttest.UseACLUser(t, s.admin, &s.options, commands...)
+	batchtest.UseACLUser(t, s.admin, &s.options, commands...)
 }

@@ -228,13 +228,13 @@ func (e *movedError) Error() string {
 var retireSource string
 
 // leave ends the connection after the replies to earlier requests, and sets those of the
-// unsent flight to Unknown. It returns the connection's error.
+// unsent batch to Unknown. It returns the connection's error.
 //
 // With Config.Strict, it also invalidates the marker of a server that was replaced. That
 // stops the grants to processes that have not moved yet, and makes even a new process
 // quarantine the server if the name moves back. leave does not wait for the reply, because
 // the old server may hang, and a failure changes nothing.
-func (c *redisConn) leave(moved *movedError, flight []*node.Op) error {
+func (c *redisConn) leave(moved *movedError, batch []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
 		if c.mode == lockmode.Strict && moved.replaced {
 			b = appendCommand(b, "eval", retireSource, "1", c.keys.slotKey())
@@ -242,7 +242,7 @@ func (c *redisConn) leave(moved *movedError, flight []*node.Op) error {
 		return b
 	}, func() error { return moved })
 	err := c.closeReason()
-	for _, op := range flight {
+	for _, op := range batch {
 		op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: op.Kind == node.OpRelease}
 	}
 	return err

@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -57,7 +57,7 @@ func (h *host) startPair() (old, next *redisproc.TestServer) {
 }
 
 func (h *host) options() *redis.Options {
-	return &redis.Options{Addr: h.addr(), DialTimeout: flighttest.HangTimeout}
+	return &redis.Options{Addr: h.addr(), DialTimeout: batchtest.HangTimeout}
 }
 
 func (h *host) node() redlock.Node { return redlock.Redis(h.options()) }
@@ -142,7 +142,7 @@ func (p *process) wantReports(n int) (reports []error) {
 
 func (p *process) acquire(key string) *redlock.Lease {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), flighttest.HangTimeout)
+	ctx, cancel := context.WithTimeout(p.t.Context(), batchtest.HangTimeout)
 	defer cancel()
 	lease, err := p.Acquire(ctx, key)
 	check(p.t, err)
@@ -627,7 +627,7 @@ func TestReleaseThatFindsMoveHasNoEffect(t *testing.T) {
 	h.startPair()
 	bound, err := redisnode.Bind(h.node(), redisnode.Binding{Mode: lockmode.BestEffort})
 	check(t, err)
-	conn, err := bound.Connect(t.Context(), flighttest.HangTimeout)
+	conn, err := bound.Connect(t.Context(), batchtest.HangTimeout)
 	check(t, err)
 	defer conn.Close()
 	h.point(newIP)

@@ -53,7 +53,7 @@ const defaultLoginWait = 20 * time.Millisecond
 // loginChecks is the state of a connection's checks of its login. It is zero if there are none.
 type loginChecks struct {
 	requests    chan loginCheck
-	wait        time.Duration // how long a denied flight may take, including its round trip
+	wait        time.Duration // how long a denied batch may take, including its round trip
 	hasProvider bool          // otherwise the login comes from OnConnect
 	history     *loginHistory
 	inDoubt     atomic.Bool // any denial by an ACL requests a check
@@ -187,8 +187,8 @@ func (l *loginChecks) request(key string) bool {
 	return true
 }
 
-// checkLogin requests a check for a denied flight. It waits briefly, and returns an error if the
-// login has proved stale, so that the flight is resent. A slower check helps only later flights.
+// checkLogin requests a check for a denied batch. It waits briefly, and returns an error if the
+// login has proved stale, so that the batch is resent. A slower check helps only later batches.
 func (c *redisConn) checkLogin(key string) error {
 	if !c.login.request(key) {
 		return nil

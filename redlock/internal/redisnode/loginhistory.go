@@ -44,12 +44,12 @@ func (h *loginHistory) snapshot() writeHistory {
 	return h.writes
 }
 
-// record notes the results of flight for later checks.
-func (l *loginChecks) record(flight []*node.Op) {
+// record notes the results of batch for later checks.
+func (l *loginChecks) record(batch []*node.Op) {
 	l.history.mu.Lock()
 	defer l.history.mu.Unlock()
 	w, now := &l.history.writes, time.Now()
-	for _, op := range flight {
+	for _, op := range batch {
 		if op.Kind == node.OpInspect {
 			continue
 		}

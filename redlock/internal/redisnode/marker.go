@@ -37,9 +37,9 @@ func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.M
 }
 
 // SendAndProbe implements [node.MarkerConn].
-func (c *redisConn) SendAndProbe(_ context.Context, flight []*node.Op, key string) (int64, error) {
+func (c *redisConn) SendAndProbe(_ context.Context, batch []*node.Op, key string) (int64, error) {
 	p := probe{key: c.keys.tagKey(key)}
-	err := c.send(flight, &p)
+	err := c.send(batch, &p)
 	return p.ttl, err
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/lockmode"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -24,7 +24,7 @@ func TestSwapMarker(t *testing.T) {
 	}
 	defer server.Close()
 	opts := &redis.Options{Addr: server.Addr(), DialTimeout: time.Minute}
-	conn := flighttest.Connect(t, New(opts), time.Minute).(*redisConn)
+	conn := batchtest.Connect(t, New(opts), time.Minute).(*redisConn)
 
 	const hour, largest = 3_600_000, 1<<46 - 1
 	existing := []any{"set", "m", "old", "px", hour}
@@ -89,7 +89,7 @@ func scriptedConn(t *testing.T, replies string) *redisConn {
 }
 
 func acquireAndExtend() []*node.Op {
-	return flighttest.Of(flighttest.Acquire("a", "t", time.Minute), flighttest.Extend("b", "t", time.Minute))
+	return batchtest.Of(batchtest.Acquire("a", "t", time.Minute), batchtest.Extend("b", "t", time.Minute))
 }
 
 const (

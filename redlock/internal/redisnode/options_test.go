@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -47,11 +47,11 @@ var redisOptionCases = map[string]struct {
 		o.CredentialsProviderContext = func(context.Context) (string, string, error) { return "carol", secret, nil }
 	}, maySet},
 	"StreamingCredentialsProvider": {restricted, func(o *redis.Options) {
-		o.StreamingCredentialsProvider = &flighttest.Issuer{Current: auth.NewBasicCredentials("carol", secret)}
+		o.StreamingCredentialsProvider = &batchtest.Issuer{Current: auth.NewBasicCredentials("carol", secret)}
 	}, maySet},
 
 	"DB": {set: func(o *redis.Options) { o.DB = 3 }, wanted: func(s *respfake.Server, c node.Conn, _, _ string) (there bool) {
-		c.Send(context.Background(), flighttest.Of(flighttest.Acquire("k", "t", flighttest.Limit)))
+		c.Send(context.Background(), batchtest.Of(batchtest.Acquire("k", "t", batchtest.Limit)))
 		s.Do(3, func(tx *respfake.Tx) { there = len(tx.Keys()) == 1 })
 		return there
 	}},
@@ -84,9 +84,9 @@ func enableRedisOption(name string) func(o *redis.Options) {
 }
 
 func maySet(_ *respfake.Server, c node.Conn, _, _ string) bool {
-	flight := flighttest.Of(flighttest.Acquire("k", "t", flighttest.Limit))
-	c.Send(context.Background(), flight)
-	return flighttest.FormatReplies(flight) == "granted"
+	batch := batchtest.Of(batchtest.Acquire("k", "t", batchtest.Limit))
+	c.Send(context.Background(), batch)
+	return batchtest.FormatReplies(batch) == "granted"
 }
 
 func sent(command, text string) func(*respfake.Server, node.Conn, string, string) bool {
@@ -121,7 +121,7 @@ func TestConnectionOptionsTakeEffect(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				for _, with := range []bool{true, false} {
 					s := newRespServer(t, trial.server)
-					o := flighttest.FakeOptions(s, 0)
+					o := batchtest.FakeOptions(s, 0)
 					trial.set(o)
 					var network, addr string
 					o.Dialer = func(ctx context.Context, n, a string) (net.Conn, error) {
@@ -135,7 +135,7 @@ func TestConnectionOptionsTakeEffect(t *testing.T) {
 					if !with {
 						field.SetZero()
 					}
-					c, err := New(o).Connect(t.Context(), flighttest.Limit)
+					c, err := New(o).Connect(t.Context(), batchtest.Limit)
 					if err != nil && with {
 						t.Fatal(err)
 					}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -21,14 +21,14 @@ import (
 func TestRequiredACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, flighttest.ACLRequired, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
+	checkMinimalACL(t, batchtest.ACLRequired, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
 }
 
 // Fencing tokens require two commands in addition to all the usual ones.
 func TestFencedACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, slices.Concat(flighttest.ACLRequired, flighttest.ACLFenced), func(t *testing.T, commands []string) []error {
+	checkMinimalACL(t, slices.Concat(batchtest.ACLRequired, batchtest.ACLFenced), func(t *testing.T, commands []string) []error {
 		return append(errorsWithACL(t, s, commands), fencedErrorsWithACL(t, s, commands)...)
 	})
 }
@@ -37,11 +37,11 @@ func TestFencedACLIsMinimal(t *testing.T) {
 // optional commands, and that omitting any of them causes a permission error.
 func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, commands []string) []error) {
 	t.Helper()
-	all := slices.Concat(commands, flighttest.ACLOptional)
+	all := slices.Concat(commands, batchtest.ACLOptional)
 	if errs := run(t, all); errs != nil {
 		t.Errorf("with required and optional commands: got %v, want no errors", errs)
 	}
-	if errs := run(t, append(slices.Clone(commands), flighttest.ACLPing)); errs != nil {
+	if errs := run(t, append(slices.Clone(commands), batchtest.ACLPing)); errs != nil {
 		t.Errorf("without optional commands: got %v, want no errors", errs)
 	}
 	for _, command := range commands {
@@ -52,8 +52,8 @@ func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, com
 			t.Errorf("without %s: got %v, want a permission error", name, errs)
 		}
 	}
-	for _, command := range flighttest.ACLOptional {
-		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), flighttest.ACLPing)
+	for _, command := range batchtest.ACLOptional {
+		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), batchtest.ACLPing)
 		if errs := run(t, without); errs != nil {
 			t.Errorf("without %s: %v", command, errs)
 		}
@@ -72,7 +72,7 @@ func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
 		"+select":         func(o *redis.Options) { o.DB = 3 },
 		"+client|setname": func(o *redis.Options) { o.ClientName = "me" },
 	} {
-		for _, others := range [][]string{append(slices.Clone(flighttest.ACLRequired), flighttest.ACLPing), slices.Concat(flighttest.ACLRequired, flighttest.ACLOptional)} {
+		for _, others := range [][]string{append(slices.Clone(batchtest.ACLRequired), batchtest.ACLPing), slices.Concat(batchtest.ACLRequired, batchtest.ACLOptional)} {
 			s.options = redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}
 			set(&s.options)
 			if errs := errorsWithACL(t, s, others); len(errs) != 1 || !isACLError(errs[0]) {
@@ -122,16 +122,16 @@ func errorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error
 	s.do(t, "flushall")
 	for range 2 {
 		s.do(t, "script", "flush")
-		for _, flight := range [][]*node.Op{
+		for _, batch := range [][]*node.Op{
 			nil,
-			flighttest.Of(flighttest.Acquire("a", "t", time.Minute), flighttest.Acquire("b", "t", time.Minute)),
-			flighttest.Of(flighttest.Extend("a", "t", time.Hour), flighttest.Extend("b", "t", time.Hour), flighttest.Inspect("a")),
-			flighttest.Of(flighttest.Extend("a", "t", time.Hour), flighttest.Release("a", "t"), flighttest.Release("b", "t")),
+			batchtest.Of(batchtest.Acquire("a", "t", time.Minute), batchtest.Acquire("b", "t", time.Minute)),
+			batchtest.Of(batchtest.Extend("a", "t", time.Hour), batchtest.Extend("b", "t", time.Hour), batchtest.Inspect("a")),
+			batchtest.Of(batchtest.Extend("a", "t", time.Hour), batchtest.Release("a", "t"), batchtest.Release("b", "t")),
 		} {
-			if err := c.Send(ctx, flight); err != nil {
-				errs = append(errs, fmt.Errorf("flight: %w", err))
+			if err := c.Send(ctx, batch); err != nil {
+				errs = append(errs, fmt.Errorf("batch: %w", err))
 			}
-			for _, op := range flight {
+			for _, op := range batch {
 				if op.Reply.Vote != quorum.Granted {
 					errs = append(errs, fmt.Errorf("%v: %v: %w", op.Kind, op.Reply.Vote, op.Reply.Err))
 				}
@@ -153,12 +153,12 @@ func fencedErrorsWithACL(t *testing.T, s *realServer, commands []string) (errs [
 		return []error{err}
 	}
 	defer c.Close()
-	now := flighttest.FenceNow()
+	now := batchtest.FenceNow()
 	for _, op := range []node.Op{
-		flighttest.Fenced(flighttest.Acquire("f", "t", time.Minute), now), flighttest.Stamp("f", "t", now+1), flighttest.Fenced(flighttest.Extend("f", "t", time.Hour), 0), flighttest.Release("f", "t"),
-		flighttest.Fenced(flighttest.Acquire("f", "t", time.Minute), now),
+		batchtest.Fenced(batchtest.Acquire("f", "t", time.Minute), now), batchtest.Stamp("f", "t", now+1), batchtest.Fenced(batchtest.Extend("f", "t", time.Hour), 0), batchtest.Release("f", "t"),
+		batchtest.Fenced(batchtest.Acquire("f", "t", time.Minute), now),
 	} {
-		if got := flighttest.Send(t, c, op)[0].Reply; got.Vote != quorum.Granted {
+		if got := batchtest.Send(t, c, op)[0].Reply; got.Vote != quorum.Granted {
 			errs = append(errs, fmt.Errorf("fenced %v: %v: %w", op.Kind, got.Vote, got.Err))
 		}
 	}

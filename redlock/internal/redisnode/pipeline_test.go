@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -41,11 +41,11 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 		socket := &tornSocket{Conn: here}
 		c := newRedisConn(socket, time.Second)
 		var sends sync.WaitGroup
-		var flights [3][]*node.Op
+		var batches [3][]*node.Op
 		var errs [3]error
 		for i, key := range []string{"whole", "torn", "after"} {
-			flights[i] = flighttest.Of(flighttest.Acquire(key, "t", time.Minute))
-			sends.Go(func() { errs[i] = c.Send(context.Background(), flights[i]) })
+			batches[i] = batchtest.Of(batchtest.Acquire(key, "t", time.Minute))
+			sends.Go(func() { errs[i] = c.Send(context.Background(), batches[i]) })
 			synctest.Wait()
 		}
 		if socket.requests != 2 {
@@ -53,19 +53,19 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 		}
 		io.WriteString(there, "$-1\r\n")
 		sends.Wait()
-		if got := flighttest.FormatReplies(flights[0]); got != "granted" || errs[0] != nil {
-			t.Errorf("flight 0: got %s, %v; want granted, nil", got, errs[0])
+		if got := batchtest.FormatReplies(batches[0]); got != "granted" || errs[0] != nil {
+			t.Errorf("batch 0: got %s, %v; want granted, nil", got, errs[0])
 		}
 		for i := 1; i < 3; i++ {
-			if vote := flights[i][0].Reply.Vote; vote != quorum.Unknown || !errors.Is(errs[i], os.ErrDeadlineExceeded) {
-				t.Errorf("flight %d: got %v, %v; want unknown and a timeout", i, vote, errs[i])
+			if vote := batches[i][0].Reply.Vote; vote != quorum.Unknown || !errors.Is(errs[i], os.ErrDeadlineExceeded) {
+				t.Errorf("batch %d: got %v, %v; want unknown and a timeout", i, vote, errs[i])
 			}
 		}
 	})
 }
 
 // A node may stop reading until its replies are consumed, so replies must be
-// read while the next flight is being written.
+// read while the next batch is being written.
 func TestSendReadsRepliesDuringWrite(t *testing.T) {
 	here, there := net.Pipe() // unbuffered
 	defer there.Close()
@@ -77,7 +77,7 @@ func TestSendReadsRepliesDuringWrite(t *testing.T) {
 	}
 	var sends sync.WaitGroup
 	send := func() (size int) {
-		op := flighttest.Acquire("k", "t", time.Minute)
+		op := batchtest.Acquire("k", "t", time.Minute)
 		sends.Go(func() {
 			if err := c.Send(context.Background(), []*node.Op{&op}); err != nil || op.Reply.Vote != quorum.Granted {
 				t.Errorf("%+v, %v", op.Reply, err)
@@ -106,11 +106,11 @@ func TestSendStopsReadingAfterProtocolError(t *testing.T) {
 		defer there.Close()
 		go io.Copy(io.Discard, there)
 		c := newRedisConn(here, time.Second)
-		first, second := flighttest.Of(flighttest.Acquire("a", "t", time.Hour)), flighttest.Of(flighttest.Acquire("b", "t", time.Hour))
+		first, second := batchtest.Of(batchtest.Acquire("a", "t", time.Hour)), batchtest.Of(batchtest.Acquire("b", "t", time.Hour))
 		var wg sync.WaitGroup
-		for _, flight := range [][]*node.Op{first, second} {
+		for _, batch := range [][]*node.Op{first, second} {
 			wg.Go(func() {
-				if err := c.Send(t.Context(), flight); !errors.Is(err, errNotRESP) {
+				if err := c.Send(t.Context(), batch); !errors.Is(err, errNotRESP) {
 					t.Errorf("got %v, want %v", err, errNotRESP)
 				}
 			})
@@ -124,14 +124,14 @@ func TestSendStopsReadingAfterProtocolError(t *testing.T) {
 	})
 }
 
-// Concurrent flights on one connection each receive their own replies, even if
+// Concurrent batches on one connection each receive their own replies, even if
 // one of them must be resent.
-func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
+func TestConcurrentBatchesGetOwnReplies(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-		flighttest.Send(t, c, flighttest.Acquire("mine", "t", time.Hour), flighttest.Acquire("his", "h", time.Hour), flighttest.Release("w", "t"))
-		flighttest.FlushScripts(t, s)
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+		batchtest.Send(t, c, batchtest.Acquire("mine", "t", time.Hour), batchtest.Acquire("his", "h", time.Hour), batchtest.Release("w", "t"))
+		batchtest.FlushScripts(t, s)
 		s.Lag(10 * time.Millisecond)
 		var wg sync.WaitGroup
 		for _, f := range []struct {
@@ -139,15 +139,15 @@ func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 			want string
 			took time.Duration
 		}{
-			{[]node.Op{flighttest.Release("mine", "t")}, "granted", 20 * time.Millisecond}, // resent with the script's source
-			{[]node.Op{flighttest.Acquire("his", "t", time.Hour)}, "denied(h)", 10 * time.Millisecond},
-			{[]node.Op{flighttest.Acquire("a", "t", time.Hour), flighttest.Acquire("b", "t", time.Hour)}, "granted granted", 10 * time.Millisecond},
+			{[]node.Op{batchtest.Release("mine", "t")}, "granted", 20 * time.Millisecond}, // resent with the script's source
+			{[]node.Op{batchtest.Acquire("his", "t", time.Hour)}, "denied(h)", 10 * time.Millisecond},
+			{[]node.Op{batchtest.Acquire("a", "t", time.Hour), batchtest.Acquire("b", "t", time.Hour)}, "granted granted", 10 * time.Millisecond},
 			{nil, "", 10 * time.Millisecond},
-			{[]node.Op{flighttest.Inspect("c"), flighttest.Release("d", "t")}, "denied denied", 20 * time.Millisecond},
+			{[]node.Op{batchtest.Inspect("c"), batchtest.Release("d", "t")}, "denied denied", 20 * time.Millisecond},
 		} {
 			wg.Go(func() {
 				began := time.Now()
-				if got := flighttest.FormatReplies(flighttest.Send(t, c, f.ops...)); got != f.want {
+				if got := batchtest.FormatReplies(batchtest.Send(t, c, f.ops...)); got != f.want {
 					t.Errorf("got %q, want %q", got, f.want)
 				}
 				if took := time.Since(began); took != f.took {
@@ -165,7 +165,7 @@ func TestConnPipelinesOnlyBetweenWrites(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		c := newRedisConn(here, time.Minute)
-		go c.Send(t.Context(), flighttest.Of(flighttest.Acquire("k", "t", time.Hour)))
+		go c.Send(t.Context(), batchtest.Of(batchtest.Acquire("k", "t", time.Hour)))
 		synctest.Wait()
 		during := c.Pipelines()
 		go io.Copy(io.Discard, there)

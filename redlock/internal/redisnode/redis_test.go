@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -157,10 +157,10 @@ func TestConnectHonorsDialTimeout(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
 					fault(s)
-					o := flighttest.FakeOptions(s, 0)
+					o := batchtest.FakeOptions(s, 0)
 					o.DialTimeout = timeout
 					start := time.Now()
-					_, err := New(o).Connect(t.Context(), flighttest.Limit)
+					_, err := New(o).Connect(t.Context(), batchtest.Limit)
 					// The socket has the same deadline as the dial context, so
 					// either may fire first.
 					if took := time.Since(start); err == nil || took != want ||

@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -28,21 +28,21 @@ import (
 func TestKeyValuesAreNotInterpreted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
 		for _, held := range []string{"1", "0", "OK", "nil", "-1", "", " t", "t ", "T", "t\x00", "\r\n+OK\r\n", "-ERR no\r\n", "{}", strings.Repeat("x", 1<<20)} {
 			s.Do(0, func(tx *respfake.Tx) { tx.Set("k", held, respfake.SetOptions{}) })
-			flight := flighttest.Send(t, c,
-				flighttest.Acquire("k", "t", time.Second), flighttest.Extend("k", "t", time.Second), flighttest.Inspect("k"), flighttest.Release("k", "t"))
-			for _, op := range flight {
+			batch := batchtest.Send(t, c,
+				batchtest.Acquire("k", "t", time.Second), batchtest.Extend("k", "t", time.Second), batchtest.Inspect("k"), batchtest.Release("k", "t"))
+			for _, op := range batch {
 				want := node.Reply{Vote: quorum.Denied, Holder: node.Token(held)}
 				if op.Kind == node.OpInspect {
 					want.Vote = quorum.Granted
 				}
 				if op.Reply != want {
-					t.Errorf("%v of a key that holds %.40q: %s", op.Kind, held, flighttest.FormatReplies(flighttest.Of(*op)))
+					t.Errorf("%v of a key that holds %.40q: %s", op.Kind, held, batchtest.FormatReplies(batchtest.Of(*op)))
 				}
 			}
-			if flighttest.TokenOn(s, "k") != node.Token(held) {
+			if batchtest.TokenOn(s, "k") != node.Token(held) {
 				t.Errorf("%.40q was overwritten", held)
 			}
 		}
@@ -50,7 +50,7 @@ func TestKeyValuesAreNotInterpreted(t *testing.T) {
 }
 
 // An error reply leaves the key's state unknown and does not affect the
-// flight's other operations. The command is not resent, except that a batch
+// batch's other operations. The command is not resent, except that a batch
 // rejected with NOPERM is retried one key at a time.
 func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 	for _, text := range respfake.ErrorReplies {
@@ -64,23 +64,23 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 			t.Run(word+" to "+command, func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
-					c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-					flighttest.Send(t, c, flighttest.Acquire("held", "t", time.Hour), flighttest.Extend("held", "t", time.Hour), flighttest.Release("w", "t"))
+					c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+					batchtest.Send(t, c, batchtest.Acquire("held", "t", time.Hour), batchtest.Extend("held", "t", time.Hour), batchtest.Release("w", "t"))
 					s.Reply(command, text)
 					before := len(s.Log())
-					flight := flighttest.Of(flighttest.Acquire("a", "t", time.Hour), flighttest.Acquire("b", "t", time.Hour),
-						flighttest.Extend("held", "t", time.Hour), flighttest.Inspect("held"), flighttest.Release("c", "t"), flighttest.Release("d", "t"))
-					err := c.Send(t.Context(), flight)
+					batch := batchtest.Of(batchtest.Acquire("a", "t", time.Hour), batchtest.Acquire("b", "t", time.Hour),
+						batchtest.Extend("held", "t", time.Hour), batchtest.Inspect("held"), batchtest.Release("c", "t"), batchtest.Release("d", "t"))
+					err := c.Send(t.Context(), batch)
 					// Send closes the connection after these errors.
 					ends := slices.Contains([]string{"READONLY", "MOVED"}, word)
 					if !ends && err != nil {
 						t.Errorf("Send returned %v, want the connection to stay open", err)
 					}
-					for _, op := range flight {
+					for _, op := range batch {
 						r := op.Reply
 						if fails := slices.Contains(failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), text)) ||
 							!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-							t.Errorf("%v: %s", op.Kind, flighttest.FormatReplies(flighttest.Of(*op)))
+							t.Errorf("%v: %s", op.Kind, batchtest.FormatReplies(batchtest.Of(*op)))
 						}
 					}
 					want := 6 // GET and PTTL for one inspect, one script for two releases
@@ -92,7 +92,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 					}
 					s.Reply(command, "")
 					if err == nil {
-						flighttest.Send(t, c, flighttest.Acquire("after", "t", time.Hour))
+						batchtest.Send(t, c, batchtest.Acquire("after", "t", time.Hour))
 					}
 					if s.Accepted() != 1 {
 						t.Errorf("got %d connections, want 1", s.Accepted())
@@ -115,12 +115,12 @@ func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
 		want   quorum.Vote
 	}
 	tests := []test{
-		{flighttest.Release("k", "t"), 2, ":2\r\n", quorum.Granted},
-		{flighttest.Release("k", "t"), 2, "*2\r\n:1\r\n:1\r\n", quorum.Granted},
-		{flighttest.Release("k", "t"), 2, ":1\r\n", quorum.Unknown},
-		{flighttest.Release("k", "t"), 2, ":0\r\n", quorum.Unknown},
-		{flighttest.Extend("k", "t", time.Minute), 3, ":1\r\n", quorum.Unknown},
-		{flighttest.Extend("k", "t", time.Minute), 1, "*2\r\n:1\r\n:1\r\n", quorum.Unknown},
+		{batchtest.Release("k", "t"), 2, ":2\r\n", quorum.Granted},
+		{batchtest.Release("k", "t"), 2, "*2\r\n:1\r\n:1\r\n", quorum.Granted},
+		{batchtest.Release("k", "t"), 2, ":1\r\n", quorum.Unknown},
+		{batchtest.Release("k", "t"), 2, ":0\r\n", quorum.Unknown},
+		{batchtest.Extend("k", "t", time.Minute), 3, ":1\r\n", quorum.Unknown},
+		{batchtest.Extend("k", "t", time.Minute), 1, "*2\r\n:1\r\n:1\r\n", quorum.Unknown},
 		{fenced, 2, "*2\r\n:7\r\n:7\r\n", quorum.Granted},
 		{fenced, 2, ":2\r\n", quorum.Granted},
 		{fenced, 2, ":1\r\n", quorum.Unknown},
@@ -141,7 +141,7 @@ func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
 		"-ERR no\r\n",
 		"*2\r\n-ERR no\r\n-ERR no\r\n",
 	} {
-		for _, op := range []node.Op{flighttest.Extend("k", "t", time.Hour), flighttest.Release("k", "t")} {
+		for _, op := range []node.Op{batchtest.Extend("k", "t", time.Hour), batchtest.Release("k", "t")} {
 			tests = append(tests, test{op, 2, answer, quorum.Unknown})
 		}
 	}
@@ -151,11 +151,11 @@ func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
 		for range c.n {
 			ops = append(ops, c.op)
 		}
-		flight := flighttest.Of(ops...)
-		if err := conn.Send(t.Context(), flight); err != nil {
+		batch := batchtest.Of(ops...)
+		if err := conn.Send(t.Context(), batch); err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
-		for _, op := range flight {
+		for _, op := range batch {
 			if op.Reply.Vote != c.want {
 				t.Errorf("%q to %v of %d: got %v, want %v", c.answer, c.op.Kind, c.n, op.Reply.Vote, c.want)
 			}
@@ -174,8 +174,8 @@ func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
 
 // An invalid fence counter fails only the acquire of its own lock, and leaves
 // that lock's key unset.
-func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
-	for name, kind := range flighttest.FakeKinds {
+func TestInvalidFenceCounterDoesNotFailBatch(t *testing.T) {
+	for name, kind := range batchtest.FakeKinds {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.Server)
@@ -184,28 +184,28 @@ func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 					tx.Set(keyname.Counter("text"), "five", respfake.SetOptions{})
 					tx.Set(keyname.Counter("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
 				})
-				o := flighttest.FakeOptions(s, 0)
+				o := batchtest.FakeOptions(s, 0)
 				o.Protocol = kind.Protocol
-				c := flighttest.Connect(t, New(o), flighttest.Limit)
+				c := batchtest.Connect(t, New(o), batchtest.Limit)
 				keys := []string{"list", "a", "text", "b", "large", "c"}
 				var acquires, stamps []node.Op
 				for _, key := range keys {
-					acquires = append(acquires, flighttest.Fenced(flighttest.Acquire(key, "t", time.Minute), 41))
-					stamps = append(stamps, flighttest.Stamp(key, "t", 42))
+					acquires = append(acquires, batchtest.Fenced(batchtest.Acquire(key, "t", time.Minute), 41))
+					stamps = append(stamps, batchtest.Stamp(key, "t", 42))
 				}
 				for range 2 {
-					for i, op := range flighttest.Send(t, c, acquires...) {
+					for i, op := range batchtest.Send(t, c, acquires...) {
 						r := op.Reply
 						if broken := i%2 == 0; !broken && r != (node.Reply{Vote: quorum.Granted, Fence: 41}) ||
 							broken && (r.Vote != quorum.Unknown || !strings.Contains(fmt.Sprint(r.Err), op.Counter)) {
 							t.Errorf("acquire of %q: %+v", op.Key, r)
 						}
-						if broken := i%2 == 0; broken && flighttest.TokenOn(s, op.Key) != "" {
+						if broken := i%2 == 0; broken && batchtest.TokenOn(s, op.Key) != "" {
 							t.Errorf("%q was set despite its invalid fence counter", op.Key)
 						}
 					}
 				}
-				for i, op := range flighttest.Send(t, c, stamps...) {
+				for i, op := range batchtest.Send(t, c, stamps...) {
 					if broken := i%2 == 0; broken == (op.Reply.Vote == quorum.Granted) {
 						t.Errorf("stamp of %q: %+v", op.Key, op.Reply)
 					}
@@ -275,9 +275,9 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 			// skip the write if it ran in the same millisecond, and a replica
 			// would accept it.
 			send := func(c node.Conn) ([]*node.Op, error) {
-				flight := flighttest.Of(flighttest.Acquire("a", "t", time.Hour), flighttest.Acquire("b", "t", time.Hour),
-					flighttest.Extend("held", "t", 2*time.Hour), flighttest.Inspect("held"), flighttest.Release("held", "t"), flighttest.Release("none", "t"))
-				return flight, c.Send(ctx, flight)
+				batch := batchtest.Of(batchtest.Acquire("a", "t", time.Hour), batchtest.Acquire("b", "t", time.Hour),
+					batchtest.Extend("held", "t", 2*time.Hour), batchtest.Inspect("held"), batchtest.Release("held", "t"), batchtest.Release("none", "t"))
+				return batch, c.Send(ctx, batch)
 			}
 			c, err := s.node().Connect(ctx, hangTimeout)
 			if err != nil {
@@ -288,15 +288,15 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 				if _, err := send(c); err != nil { // loads the scripts
 					t.Fatal(err)
 				}
-				flighttest.Send(t, c, flighttest.Release("a", "t"), flighttest.Release("b", "t"), flighttest.Acquire("held", "t", time.Hour))
+				batchtest.Send(t, c, batchtest.Release("a", "t"), batchtest.Release("b", "t"), batchtest.Acquire("held", "t", time.Hour))
 			}
 			test.begin(t, s)
-			flight, _ := send(c)
-			for _, op := range flight {
+			batch, _ := send(c)
+			for _, op := range batch {
 				r := op.Reply
 				if fails := slices.Contains(test.failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), test.want)) ||
 					!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-					t.Errorf("%v: %s", op.Kind, flighttest.FormatReplies(flighttest.Of(*op)))
+					t.Errorf("%v: %s", op.Kind, batchtest.FormatReplies(batchtest.Of(*op)))
 				}
 			}
 			if test.end == nil {
@@ -308,8 +308,8 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer again.Close()
-			if flight, err := send(again); err != nil || strings.Contains(flighttest.FormatReplies(flight), "unknown") {
-				t.Errorf("after recovery: %s, %v", flighttest.FormatReplies(flight), err)
+			if batch, err := send(again); err != nil || strings.Contains(batchtest.FormatReplies(batch), "unknown") {
+				t.Errorf("after recovery: %s, %v", batchtest.FormatReplies(batch), err)
 			}
 		})
 	}
@@ -433,22 +433,22 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			now := flighttest.FenceNow()
+			now := batchtest.FenceNow()
 			// Load the scripts and create the initial keys.
-			flighttest.Send(t, c, flighttest.Fenced(flighttest.Acquire("own", "t", time.Hour), now), flighttest.Stamp("own", "t", now), flighttest.Fenced(flighttest.Extend("own", "t", time.Minute), 0))
-			flighttest.Send(t, c, flighttest.Fenced(flighttest.Acquire("held", "other", time.Hour), now))
+			batchtest.Send(t, c, batchtest.Fenced(batchtest.Acquire("own", "t", time.Hour), now), batchtest.Stamp("own", "t", now), batchtest.Fenced(batchtest.Extend("own", "t", time.Minute), 0))
+			batchtest.Send(t, c, batchtest.Fenced(batchtest.Acquire("held", "other", time.Hour), now))
 			before := dumpServerKeys(t, s)
 
 			test.begin(t, s)
-			longer := flighttest.Fenced(flighttest.Extend("own", "t", 100*time.Hour), 0)
+			longer := batchtest.Fenced(batchtest.Extend("own", "t", 100*time.Hour), 0)
 			longer.CounterTTL = 100 * time.Hour
-			flight := flighttest.Of(
-				flighttest.Fenced(flighttest.Acquire("free", "t", time.Hour), now+7), flighttest.Fenced(flighttest.Acquire("own", "t", time.Hour), now+7),
-				flighttest.Fenced(flighttest.Acquire("held", "t", time.Hour), now+7), flighttest.Fenced(flighttest.Acquire("free too", "t", time.Hour), now+7),
-				flighttest.Stamp("own", "t", now+8), longer)
-			c.Send(ctx, flight) // Send closes the connection after some of these errors
+			batch := batchtest.Of(
+				batchtest.Fenced(batchtest.Acquire("free", "t", time.Hour), now+7), batchtest.Fenced(batchtest.Acquire("own", "t", time.Hour), now+7),
+				batchtest.Fenced(batchtest.Acquire("held", "t", time.Hour), now+7), batchtest.Fenced(batchtest.Acquire("free too", "t", time.Hour), now+7),
+				batchtest.Stamp("own", "t", now+8), longer)
+			c.Send(ctx, batch) // Send closes the connection after some of these errors
 			test.end(t, s)
-			for _, op := range flight {
+			for _, op := range batch {
 				r := op.Reply
 				fails := op.Kind != node.OpExtend || test.extends
 				if got := fmt.Sprint(r.Err); fails && (r.Vote != quorum.Unknown || !strings.Contains(got, test.want)) || !fails && r.Vote != quorum.Granted {
@@ -508,15 +508,15 @@ func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 	s := startServer(t, redisproc.Options{})
 	// Deny EXISTS. The script calls it only if a fence counter is missing or is
 	// not a string, so it fails at the second key.
-	s.useACLUser(t, slices.Concat(flighttest.ACLRequired, flighttest.ACLOptional, []string{"+time"})...)
-	now := flighttest.FenceNow()
+	s.useACLUser(t, slices.Concat(batchtest.ACLRequired, batchtest.ACLOptional, []string{"+time"})...)
+	now := batchtest.FenceNow()
 	s.do(t, "set", keyname.Counter("first"), now.String())
-	c := flighttest.Connect(t, s.node(), hangTimeout)
-	flight := flighttest.Send(t, c, flighttest.Fenced(flighttest.Acquire("first", "t", time.Hour), now), flighttest.Fenced(flighttest.Acquire("second", "t", time.Hour), now))
+	c := batchtest.Connect(t, s.node(), hangTimeout)
+	batch := batchtest.Send(t, c, batchtest.Fenced(batchtest.Acquire("first", "t", time.Hour), now), batchtest.Fenced(batchtest.Acquire("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {
 		t.Error("test is ineffective: the script did not set the first key")
 	}
-	for _, op := range flight {
+	for _, op := range batch {
 		if r := op.Reply; r.Vote != quorum.Unknown || r.Nothing || !isACLError(r.Err) {
 			t.Errorf("%q: %+v", op.Key, r)
 		}

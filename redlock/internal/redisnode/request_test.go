@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -18,7 +18,7 @@ import (
 func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
 		for i, test := range []struct {
 			ttl  time.Duration
 			want string
@@ -38,7 +38,7 @@ func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
 				t.Errorf("%v is %d ms, want %s", test.ttl, got, test.want)
 			}
 			key := fmt.Sprint(i)
-			flighttest.Send(t, c, flighttest.Acquire(key, "a", test.ttl), flighttest.Extend(key, "a", test.ttl))
+			batchtest.Send(t, c, batchtest.Acquire(key, "a", test.ttl), batchtest.Extend(key, "a", test.ttl))
 			sets, calls := s.Log("set"), s.Log("eval", "evalsha")
 			if args := sets[len(sets)-1].Args; !slices.Equal(args, []string{key, "a", "nx", "px", test.want, "get"}) {
 				t.Errorf("%v: SET %q", test.ttl, args)
@@ -50,42 +50,42 @@ func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
 	})
 }
 
-// A flight uses one script call for all its releases and one for all its
+// A batch uses one script call for all its releases and one for all its
 // extensions.
-func TestFlightHasOneCallPerScript(t *testing.T) {
+func TestBatchHasOneCallPerScript(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
-		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
-		flighttest.Send(t, c, flighttest.Extend("w", "t", time.Minute), flighttest.Release("w", "t"))
+		c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit)
+		batchtest.Send(t, c, batchtest.Extend("w", "t", time.Minute), batchtest.Release("w", "t"))
 		var ops []node.Op
 		for _, kind := range []node.OpKind{node.OpAcquire, node.OpExtend, node.OpRelease} {
-			for i := range lane.MaxFlight / 3 {
+			for i := range lane.MaxBatchSize / 3 {
 				ops = append(ops, node.Op{Kind: kind, Key: fmt.Sprint(kind, i), Token: "t", TTL: time.Minute})
 			}
 		}
 		before := len(s.Log())
-		flighttest.Send(t, c, ops...)
-		if got := len(s.Log()) - before; got != lane.MaxFlight/3+2 {
+		batchtest.Send(t, c, ops...)
+		if got := len(s.Log()) - before; got != lane.MaxBatchSize/3+2 {
 			t.Errorf("got %d requests, want one per acquire plus two script calls", got)
 		}
 	})
 }
 
-// Except in cluster mode, a flight uses one call per script for any number of
+// Except in cluster mode, a batch uses one call per script for any number of
 // locks.
-func TestFencedFlightBatchesScriptCalls(t *testing.T) {
-	for name, kind := range flighttest.FakeKinds {
+func TestFencedBatchCombinesScriptCalls(t *testing.T) {
+	for name, kind := range batchtest.FakeKinds {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.Server)
-				o := flighttest.FakeOptions(s, 0)
+				o := batchtest.FakeOptions(s, 0)
 				o.Protocol = kind.Protocol
-				flighttest.CheckFenced(t, flighttest.Connect(t, New(o), flighttest.Limit), lane.MaxFlight, func(key string) string { return string(flighttest.TokenOn(s, key)) })
+				batchtest.CheckFenced(t, batchtest.Connect(t, New(o), batchtest.Limit), lane.MaxBatchSize, func(key string) string { return string(batchtest.TokenOn(s, key)) })
 				n := len(s.Log("eval", "evalsha"))
 				switch {
 				case !kind.Server.Cluster && n != 2*4+2: // two scripts are resent after NOSCRIPT
-					t.Errorf("got %d script calls, want one per flight plus two resends", n)
-				case kind.Server.Cluster && n < 2*4*lane.MaxFlight:
+					t.Errorf("got %d script calls, want one per batch plus two resends", n)
+				case kind.Server.Cluster && n < 2*4*lane.MaxBatchSize:
 					t.Errorf("got %d script calls, want at least one per operation", n)
 				}
 			})

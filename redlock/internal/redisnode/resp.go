@@ -85,7 +85,7 @@ var errNotRESP = errors.New("reply is not valid Redis protocol (RESP)")
 const (
 	longestText = 512 << 20 // the largest string that Redis accepts
 	longestLine = 1 << 16   // longer than any line that Redis sends
-	longestList = 1 << 16   // more elements than any flight has
+	longestList = 1 << 16   // more elements than any batch has
 )
 
 // A respReader decodes replies from a node.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -186,15 +186,15 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 	} {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
-		flight := flighttest.Of(flighttest.Acquire("k", token, time.Second))
-		refusal, err := conn.read(flight, dialect{plain: c.plain})
+		batch := batchtest.Of(batchtest.Acquire("k", token, time.Second))
+		refusal, err := conn.read(batch, dialect{plain: c.plain})
 		if err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
-		if got := flighttest.FormatReplies(flight); got != c.want {
+		if got := batchtest.FormatReplies(batch); got != c.want {
 			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.plain, got, c.want)
 		}
-		if nothing := flight[0].Reply.Nothing; nothing != (refusal != nil && flight[0].Reply.Vote == quorum.Unknown) {
+		if nothing := batch[0].Reply.Nothing; nothing != (refusal != nil && batch[0].Reply.Vote == quorum.Unknown) {
 			t.Errorf("%q: unexpected Reply.Nothing = %t", c.answer, nothing)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
@@ -219,11 +219,11 @@ func TestReadInterpretsGETAndPTTLReplies(t *testing.T) {
 	} {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(answer + ":7\r\n"))
-		flight := flighttest.Of(flighttest.Inspect("k"))
-		if _, err := conn.read(flight, dialect{}); err != nil {
+		batch := batchtest.Of(batchtest.Inspect("k"))
+		if _, err := conn.read(batch, dialect{}); err != nil {
 			t.Errorf("%q: %v", answer, err)
 		}
-		if got := flighttest.FormatReplies(flight); got != want {
+		if got := batchtest.FormatReplies(batch); got != want {
 			t.Errorf("%q: got %s, want %s", answer, got, want)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
@@ -252,7 +252,7 @@ func TestHandshakeConnReadsOneLineAtATime(t *testing.T) {
 	}
 }
 
-// BenchmarkValues measures decoding the replies to a flight of 64 operations.
+// BenchmarkValues measures decoding the replies to a batch of 64 operations.
 func BenchmarkValues(b *testing.B) {
 	text := []byte(strings.Repeat("$-1\r\n", 64))
 	var r respReader
@@ -273,18 +273,18 @@ func TestReplyErrorsOmitToken(t *testing.T) {
 		op     node.Op
 		answer string
 	}{
-		{flighttest.Inspect("k"), "$15\r\n" + token + "\r\n+" + token + "\r\n"},
-		{flighttest.Release("k", token), "*1\r\n-ERR " + token + "\r\n"},
-		{flighttest.Release("k", token), "-ERR " + token + "\r\n"},
-		{flighttest.Acquire("k", token, time.Second), "-ERR " + token + "\r\n"},
+		{batchtest.Inspect("k"), "$15\r\n" + token + "\r\n+" + token + "\r\n"},
+		{batchtest.Release("k", token), "*1\r\n-ERR " + token + "\r\n"},
+		{batchtest.Release("k", token), "-ERR " + token + "\r\n"},
+		{batchtest.Acquire("k", token, time.Second), "-ERR " + token + "\r\n"},
 	} {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer))
-		flight := flighttest.Of(c.op)
-		if _, err := conn.read(flight, dialect{}); err != nil {
+		batch := batchtest.Of(c.op)
+		if _, err := conn.read(batch, dialect{}); err != nil {
 			t.Fatal(err)
 		}
-		if r := flight[0].Reply; r.Vote != quorum.Unknown || strings.Contains(r.Err.Error(), token) {
+		if r := batch[0].Reply; r.Vote != quorum.Unknown || strings.Contains(r.Err.Error(), token) {
 			t.Errorf("%q: got %v: %v", c.answer, r.Vote, r.Err)
 		}
 	}

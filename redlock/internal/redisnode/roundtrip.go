@@ -7,7 +7,7 @@ import (
 )
 
 // largestRequest is the largest request buffer kept for reuse, in bytes. It
-// fits a full flight with keys of typical length.
+// fits a full batch with keys of typical length.
 const largestRequest = 1 << 18
 
 // A writeLock is a mutex of capacity 1. Waiting for a sync.Mutex would stop the clock of a

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -25,7 +25,7 @@ func TestScripts(t *testing.T) {
 		checkLockScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		checkLockScripts(t, flighttest.FakeClient(t, newRespServer(t, respfake.Options{})))
+		checkLockScripts(t, batchtest.FakeClient(t, newRespServer(t, respfake.Options{})))
 	})
 }
 

@@ -82,10 +82,10 @@ func (k keyspace) slotKey() string { return k.tagKey(k.prefix + keyname.Marker) 
 
 func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
 
-// tagFlight returns a copy of flight with the node's names.
-func (k keyspace) tagFlight(flight []*node.Op) []*node.Op {
-	ops, tagged := make([]node.Op, len(flight)), make([]*node.Op, len(flight))
-	for i, op := range flight {
+// tagBatch returns a copy of batch with the node's names.
+func (k keyspace) tagBatch(batch []*node.Op) []*node.Op {
+	ops, tagged := make([]node.Op, len(batch)), make([]*node.Op, len(batch))
+	for i, op := range batch {
 		ops[i], tagged[i] = *op, &ops[i]
 		ops[i].Key = k.tagKey(op.Key)
 		if op.Counter != "" {
@@ -99,9 +99,9 @@ func (k keyspace) tagFlight(flight []*node.Op) []*node.Op {
 	return tagged
 }
 
-// copyReplies sets the replies of flight from tagged, the result of tagFlight.
-func (k keyspace) copyReplies(flight, tagged []*node.Op) {
-	for i, op := range flight {
+// copyReplies sets the replies of batch from tagged, the result of tagBatch.
+func (k keyspace) copyReplies(batch, tagged []*node.Op) {
+	for i, op := range batch {
 		op.Reply = tagged[i].Reply
 		if op.Reply.Listing != nil {
 			for j, w := range op.Reply.Listing.Waiters {

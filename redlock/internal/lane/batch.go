@@ -10,65 +10,65 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A flight is a batch of operations that are sent to a node together.
-type flight struct {
+// A batch is a group of operations that are sent to a node together.
+type batch struct {
 	calls  []*Call
 	ops    []node.Op // copies of the calls' operations, which receive the replies
 	sent   []*node.Op
 	sentAt clock.Instant
-	load   int // number of calls in all outstanding flights at sentAt
+	load   int // number of calls in all outstanding batches at sentAt
 
-	overlaps bool // serve may build further flights while this one is outstanding
-	follows  bool // the flight is a follower: it is sent because earlier ones are late
+	overlaps bool // serve may build further batches while this one is outstanding
+	follows  bool // the batch is a follower: it is sent because earlier ones are late
 	nudges   bool // it is a follower without calls; see Nudge
 }
 
-// flightPool holds empty flights, so that their buffers are reused.
-var flightPool = sync.Pool{New: func() any { return new(flight) }}
+// batchPool holds empty batches, so that their buffers are reused.
+var batchPool = sync.Pool{New: func() any { return new(batch) }}
 
 // prepare copies the calls' operations and returns the copies for Conn.Send.
-func (f *flight) prepare() []*node.Op {
-	for _, c := range f.calls {
-		f.ops = append(f.ops, *c.Op)
+func (b *batch) prepare() []*node.Op {
+	for _, c := range b.calls {
+		b.ops = append(b.ops, *c.Op)
 	}
-	for i := range f.ops {
-		f.sent = append(f.sent, &f.ops[i])
+	for i := range b.ops {
+		b.sent = append(b.sent, &b.ops[i])
 	}
-	return f.sent
+	return b.sent
 }
 
-func (f *flight) reset() {
-	clear(f.calls)
-	clear(f.ops)
-	f.calls, f.ops, f.sent = f.calls[:0], f.ops[:0], f.sent[:0]
-	f.follows, f.nudges = false, false
+func (b *batch) reset() {
+	clear(b.calls)
+	clear(b.ops)
+	b.calls, b.ops, b.sent = b.calls[:0], b.ops[:0], b.sent[:0]
+	b.follows, b.nudges = false, false
 }
 
 // hasWork reports whether calls or cleanup releases are waiting to be sent. l.mu must be held.
 func (l *Lane) hasWork() bool { return len(l.queue) > l.withdrawn || len(l.cleanup) > 0 }
 
-// isQuiet reports whether no flight is outstanding.
+// isQuiet reports whether no batch is outstanding.
 func (l *Lane) isQuiet() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.inFlight()
 }
 
-// inFlight reports whether a flight is outstanding. l.mu must be held.
-func (l *Lane) inFlight() bool { return len(l.flights) > 0 }
+// inFlight reports whether a batch is outstanding. l.mu must be held.
+func (l *Lane) inFlight() bool { return len(l.batches) > 0 }
 
-// oldestFlightAge returns the age of the oldest outstanding flight, or 0 if
+// oldestBatchAge returns the age of the oldest outstanding batch, or 0 if
 // there is none. l.mu must be held.
-func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
+func (l *Lane) oldestBatchAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
 	}
-	return now.Lower(l.flights[0].sentAt)
+	return now.Lower(l.batches[0].sentAt)
 }
 
-// fillFlight builds the next flight in f from the cleanup releases that are
+// fillBatch builds the next batch in f from the cleanup releases that are
 // due, followed by the queued calls that fit. A follower may become a nudge instead.
-func (l *Lane) fillFlight(conn node.Conn, f *flight) {
+func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	conn.Gather()
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
@@ -76,15 +76,15 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	room := l.room()
-	if f.follows {
+	if b.follows {
 		room = l.followerRoom(now)
 		if room == 0 {
 			return
 		}
-		l.markBusy(l.flights[len(l.flights)-1]) // it may have been sent alone
+		l.markBusy(l.batches[len(l.batches)-1]) // it may have been sent alone
 		if l.isUnexpectedlyLate(now) {
-			f.nudges = true
-			l.beginFlight(f, now)
+			b.nudges = true
+			l.beginBatch(b, now)
 			return
 		}
 	}
@@ -122,26 +122,26 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	clear(l.queue[len(rest):])
 	l.queue = rest
 	l.shedLoad(now)
-	f.calls = l.builder.appendInOrder(f.calls[:0], l.filling)
+	b.calls = l.builder.appendInOrder(b.calls[:0], l.filling)
 	clear(l.filling)
-	if len(f.calls) > 0 {
-		l.callsInFlight += len(f.calls)
-		l.beginFlight(f, now)
+	if len(b.calls) > 0 {
+		l.callsInFlight += len(b.calls)
+		l.beginBatch(b, now)
 	}
 }
 
-// beginFlight marks f as outstanding, and wakes the goroutines that watch for a late reply.
+// beginBatch marks f as outstanding, and wakes the goroutines that watch for a late reply.
 // l.mu must be held.
-func (l *Lane) beginFlight(f *flight, now clock.Instant) {
-	f.sentAt, f.load = now, l.callsInFlight
-	f.overlaps = l.distance.far || f.follows
-	if f.overlaps { // otherwise its keys matter only if it gets a follower
-		l.markBusy(f)
+func (l *Lane) beginBatch(b *batch, now clock.Instant) {
+	b.sentAt, b.load = now, l.callsInFlight
+	b.overlaps = l.distance.far || b.follows
+	if b.overlaps { // otherwise its keys matter only if it gets a follower
+		l.markBusy(b)
 	}
-	if f.follows {
+	if b.follows {
 		l.followers++
 	}
-	l.flights = append(l.flights, f)
+	l.batches = append(l.batches, b)
 	if l.unwatched {
 		l.unwatched = false
 		l.wakeStallWatcher()
@@ -149,38 +149,38 @@ func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	l.wakeFollower()
 }
 
-// markBusy keeps the keys of f out of other flights until f has ended. l.mu must be held.
-func (l *Lane) markBusy(f *flight) {
-	for _, c := range f.calls {
+// markBusy keeps the keys of f out of other batches until f has ended. l.mu must be held.
+func (l *Lane) markBusy(b *batch) {
+	for _, c := range b.calls {
 		l.busyKeys[c.Op.Key] = true
 	}
 }
 
-// finishFlight delivers a flight's replies. If err is non-nil, the connection
+// finishBatch delivers a batch's replies. If err is non-nil, the connection
 // has failed, and calls that can be resent are saved for the next connection.
-func (l *Lane) finishFlight(f *flight, err error) {
+func (l *Lane) finishBatch(b *batch, err error) {
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
 	l.mu.Lock()
-	latency := now.Lower(f.sentAt)
+	latency := now.Lower(b.sentAt)
 	l.latency.Store(int64(latency))
-	l.distance.observe(latency, len(f.calls))
-	l.window.observe(latency, f.load)
+	l.distance.observe(latency, len(b.calls))
+	l.window.observe(latency, b.load)
 	if latency > l.Stall {
 		l.dropAt = 0 // the queued calls have waited for a hung node, which may now catch up
 	}
-	l.flights = slices.DeleteFunc(l.flights, func(other *flight) bool { return other == f })
-	l.callsInFlight -= len(f.calls)
-	if f.follows {
+	l.batches = slices.DeleteFunc(l.batches, func(other *batch) bool { return other == b })
+	l.callsInFlight -= len(b.calls)
+	if b.follows {
 		l.followers--
 	}
 	if err == nil {
 		l.served, l.repliedAt = true, at
 	}
-	completed := f.calls[:0]
-	for i, c := range f.calls {
+	completed := b.calls[:0]
+	for i, c := range b.calls {
 		delete(l.busyKeys, c.Op.Key)
-		reply := &f.ops[i].Reply
+		reply := &b.ops[i].Reply
 		if reply.Vote == quorum.Pending {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
@@ -196,9 +196,9 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	hasWork := l.closing || l.hasWork()
 	l.mu.Unlock()
 	deliverReplies(completed, nil, now)
-	f.reset()
+	b.reset()
 	if hasWork {
-		l.wakeUp() // this flight may have blocked other calls or shutdown
+		l.wakeUp() // this batch may have blocked other calls or shutdown
 	}
 }
 

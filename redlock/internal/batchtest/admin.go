@@ -1,4 +1,4 @@
-package flighttest
+package batchtest
 
 import (
 	"context"

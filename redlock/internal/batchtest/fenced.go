@@ -1,4 +1,4 @@
-package flighttest
+package batchtest
 
 import (
 	"fmt"
@@ -25,7 +25,7 @@ func Stamp(key string, token node.Token, f fence.Token) node.Op {
 	return Fenced(node.Op{Kind: node.OpStamp, Key: key, Token: token}, f)
 }
 
-// CheckFenced sends flights of size fenced acquires, stamps, extensions and
+// CheckFenced sends batches of size fenced acquires, stamps, extensions and
 // releases on c, and checks the replies and fence counters. held returns a
 // key's value on the server.
 func CheckFenced(t *testing.T, c node.Conn, size int, held func(key string) string) {
@@ -46,8 +46,8 @@ func CheckFenced(t *testing.T, c node.Conn, size int, held func(key string) stri
 				stamps[i].Fence = now + fence.Token(i*10+6)
 			}
 		}
-		for _, flight := range [][]node.Op{acquires, stamps, extends, releases} {
-			for i, op := range Send(t, c, flight...) {
+		for _, batch := range [][]node.Op{acquires, stamps, extends, releases} {
+			for i, op := range Send(t, c, batch...) {
 				want := node.Reply{Vote: quorum.Granted}
 				if op.Kind == node.OpAcquire {
 					want.Fence = now + fence.Token(i*10+6*round)

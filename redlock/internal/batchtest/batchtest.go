@@ -1,7 +1,7 @@
-// Package flighttest helps tests build a flight (a batch of operations), send
+// Package batchtest helps tests build a batch (a batch of operations), send
 // it to one node and format the replies. It also holds the server fixtures that
 // the tests of packages redlock and redisnode share.
-package flighttest
+package batchtest
 
 import (
 	"context"
@@ -28,24 +28,24 @@ func Connect(t testing.TB, n node.Node, limit time.Duration) node.Conn {
 // Limit is a reply timeout for tests that do not depend on its value.
 const Limit = 5 * time.Second
 
-// Of returns a flight that consists of ops.
+// Of returns a batch that consists of ops.
 func Of(ops ...node.Op) []*node.Op {
-	flight := make([]*node.Op, len(ops))
+	batch := make([]*node.Op, len(ops))
 	for i := range ops {
-		flight[i] = &ops[i]
+		batch[i] = &ops[i]
 	}
-	return flight
+	return batch
 }
 
-// Send sends ops as one flight and returns them with their replies. It fails
+// Send sends ops as one batch and returns them with their replies. It fails
 // the test if the connection fails.
 func Send(t testing.TB, c node.Conn, ops ...node.Op) []*node.Op {
 	t.Helper()
-	flight := Of(ops...)
-	if err := c.Send(context.Background(), flight); err != nil {
+	batch := Of(ops...)
+	if err := c.Send(context.Background(), batch); err != nil {
 		t.Fatal(err)
 	}
-	return flight
+	return batch
 }
 
 // Acquire returns an operation that acquires key without fencing.
@@ -66,12 +66,12 @@ func Release(key string, token node.Token) node.Op {
 	return node.Op{Kind: node.OpRelease, Key: key, Token: token}
 }
 
-// FormatReplies formats a flight's replies, separated by spaces. Each is a vote
+// FormatReplies formats a batch's replies, separated by spaces. Each is a vote
 // followed by any error or holder in parentheses, as in "granted
 // denied(other)".
-func FormatReplies(flight []*node.Op) string {
+func FormatReplies(batch []*node.Op) string {
 	var words []string
-	for _, op := range flight {
+	for _, op := range batch {
 		switch r := op.Reply; {
 		case r.Err != nil:
 			words = append(words, fmt.Sprintf("%v(%v)", r.Vote, r.Err))
