@@ -100,7 +100,7 @@ func BenchmarkLane(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			replied := make(replySignal, 1)
-			if err := l.Submit(&lane.Call{Op: &Op{Kind: OpAcquire, Key: "k", Token: "t"}, Receiver: replied}, clock.System{}.Now()); err != nil {
+			if err := l.Submit(&lane.Request{Op: &Op{Kind: OpAcquire, Key: "k", Token: "t"}, Receiver: replied}, clock.System{}.Now()); err != nil {
 				b.Error(err)
 				return
 			}

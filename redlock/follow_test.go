@@ -304,7 +304,7 @@ func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 			return err
 		}), clock.NewSkewed(1), time.Second)
 		submit := func(op Op, g *lane.Grant, r lane.Receiver) {
-			if err := l.Submit(&lane.Call{Op: &op, Grant: g, Receiver: r}, l.Clock.Now()); err != nil {
+			if err := l.Submit(&lane.Request{Op: &op, Grant: g, Receiver: r}, l.Clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}

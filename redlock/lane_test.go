@@ -468,7 +468,7 @@ func TestNoKeyIsInTwoBatches(t *testing.T) {
 		ask := func() {
 			for range 1000 {
 				kind := []OpKind{OpAcquire, OpExtend, OpInspect, OpRelease}[draw.IntN(4)]
-				l.Submit(&lane.Call{Op: &Op{Kind: kind, Key: fmt.Sprint("k", draw.IntN(30)), Token: "t"}}, l.Clock.Now())
+				l.Submit(&lane.Request{Op: &Op{Kind: kind, Key: fmt.Sprint("k", draw.IntN(30)), Token: "t"}}, l.Clock.Now())
 				time.Sleep(time.Duration(draw.IntN(300)) * time.Microsecond)
 			}
 			time.Sleep(time.Second)
@@ -497,7 +497,7 @@ func TestNoKeyIsInTwoBatches(t *testing.T) {
 			return slow()
 		}
 		s.mu.Unlock()
-		l.Submit(&lane.Call{Op: &Op{Kind: OpInspect, Key: "k"}}, l.Clock.Now())
+		l.Submit(&lane.Request{Op: &Op{Kind: OpInspect, Key: "k"}}, l.Clock.Now())
 		time.Sleep(time.Second)
 		most()
 		ask()
@@ -993,7 +993,7 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
 		var k lane.Grant
 		submit := func(op Op, k *lane.Grant) {
-			if err := l.Submit(&lane.Call{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
+			if err := l.Submit(&lane.Request{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}

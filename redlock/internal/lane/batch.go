@@ -12,11 +12,11 @@ import (
 
 // A batch is a group of operations that are sent to a node together.
 type batch struct {
-	calls  []*Call
-	ops    []node.Op // copies of the calls' operations, which receive the replies
-	sent   []*node.Op
-	sentAt clock.Instant
-	load   int // number of calls in all outstanding batches at sentAt
+	requests []*Request
+	ops      []node.Op // copies of the calls' operations, which receive the replies
+	sent     []*node.Op
+	sentAt   clock.Instant
+	load     int // number of calls in all outstanding batches at sentAt
 
 	overlaps bool // serve may build further batches while this one is outstanding
 	follows  bool // the batch is a follower: it is sent because earlier ones are late
@@ -28,8 +28,8 @@ var batchPool = sync.Pool{New: func() any { return new(batch) }}
 
 // prepare copies the calls' operations and returns the copies for Conn.Send.
 func (b *batch) prepare() []*node.Op {
-	for _, c := range b.calls {
-		b.ops = append(b.ops, *c.Op)
+	for _, req := range b.requests {
+		b.ops = append(b.ops, *req.Op)
 	}
 	for i := range b.ops {
 		b.sent = append(b.sent, &b.ops[i])
@@ -38,9 +38,9 @@ func (b *batch) prepare() []*node.Op {
 }
 
 func (b *batch) reset() {
-	clear(b.calls)
+	clear(b.requests)
 	clear(b.ops)
-	b.calls, b.ops, b.sent = b.calls[:0], b.ops[:0], b.sent[:0]
+	b.requests, b.ops, b.sent = b.requests[:0], b.ops[:0], b.sent[:0]
 	b.follows, b.nudges = false, false
 }
 
@@ -92,40 +92,40 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	l.filling = l.fillCleanup(l.filling[:0], room, at)
 	clear(l.backlog)
 	rest := l.queue[:0]
-	for i, c := range l.queue {
+	for i, req := range l.queue {
 		if len(l.filling) == room {
 			rest = append(rest, l.queue[i:]...)
 			break
 		}
 		switch {
-		case c.state == unsent:
+		case req.state == unsent:
 			l.withdrawn--
-		case c.state == sent && c.noResend: // queued for resending, but abandoned since
-			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
-		case c.state == queued && l.waiters.isNeedless(c.Op):
-			c.state = unsent
-			l.waiters.forget(c.Op)
-		case !l.builder.fits(c.Op):
-			rest = append(rest, c)
-			if c.Op.Kind == node.OpAcquire && !c.Op.Shared {
-				l.backlog[c.Op.Key]++
+		case req.state == sent && req.noResend: // queued for resending, but abandoned since
+			l.finishRequest(req, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
+		case req.state == queued && l.waiters.isNeedless(req.Op):
+			req.state = unsent
+			l.waiters.forget(req.Op)
+		case !l.builder.fits(req.Op):
+			rest = append(rest, req)
+			if req.Op.Kind == node.OpAcquire && !req.Op.Shared {
+				l.backlog[req.Op.Key]++
 			}
 		default:
-			c.state = sent
-			l.waiters.forget(c.Op)
-			if c.Grant != nil {
-				c.Grant.recordSend(c.Op, l.link, at)
+			req.state = sent
+			l.waiters.forget(req.Op)
+			if req.Grant != nil {
+				req.Grant.recordSend(req.Op, l.link, at)
 			}
-			l.filling = append(l.filling, c)
+			l.filling = append(l.filling, req)
 		}
 	}
 	clear(l.queue[len(rest):])
 	l.queue = rest
 	l.shedLoad(now)
-	b.calls = l.builder.appendInOrder(b.calls[:0], l.filling)
+	b.requests = l.builder.appendInOrder(b.requests[:0], l.filling)
 	clear(l.filling)
-	if len(b.calls) > 0 {
-		l.callsInFlight += len(b.calls)
+	if len(b.requests) > 0 {
+		l.requestsInFlight += len(b.requests)
 		l.beginBatch(b, now)
 	}
 }
@@ -133,7 +133,7 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 // beginBatch marks f as outstanding, and wakes the goroutines that watch for a late reply.
 // l.mu must be held.
 func (l *Lane) beginBatch(b *batch, now clock.Instant) {
-	b.sentAt, b.load = now, l.callsInFlight
+	b.sentAt, b.load = now, l.requestsInFlight
 	b.overlaps = l.distance.far || b.follows
 	if b.overlaps { // otherwise its keys matter only if it gets a follower
 		l.markBusy(b)
@@ -151,8 +151,8 @@ func (l *Lane) beginBatch(b *batch, now clock.Instant) {
 
 // markBusy keeps the keys of f out of other batches until f has ended. l.mu must be held.
 func (l *Lane) markBusy(b *batch) {
-	for _, c := range b.calls {
-		l.busyKeys[c.Op.Key] = true
+	for _, req := range b.requests {
+		l.busyKeys[req.Op.Key] = true
 	}
 }
 
@@ -164,32 +164,32 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	l.mu.Lock()
 	latency := now.Lower(b.sentAt)
 	l.latency.Store(int64(latency))
-	l.distance.observe(latency, len(b.calls))
+	l.distance.observe(latency, len(b.requests))
 	l.window.observe(latency, b.load)
 	if latency > l.Stall {
 		l.dropAt = 0 // the queued calls have waited for a hung node, which may now catch up
 	}
 	l.batches = slices.DeleteFunc(l.batches, func(other *batch) bool { return other == b })
-	l.callsInFlight -= len(b.calls)
+	l.requestsInFlight -= len(b.requests)
 	if b.follows {
 		l.followers--
 	}
 	if err == nil {
 		l.served, l.repliedAt = true, at
 	}
-	completed := b.calls[:0]
-	for i, c := range b.calls {
-		delete(l.busyKeys, c.Op.Key)
+	completed := b.requests[:0]
+	for i, req := range b.requests {
+		delete(l.busyKeys, req.Op.Key)
 		reply := &b.ops[i].Reply
 		if reply.Vote == quorum.Pending {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
-		if err != nil && c.shouldResend(reply, err) {
-			c.firstHadNoEffect = reply.Nothing
-			l.unanswered = append(l.unanswered, c)
+		if err != nil && req.shouldResend(reply, err) {
+			req.firstHadNoEffect = reply.Nothing
+			l.unanswered = append(l.unanswered, req)
 		} else {
-			l.finishCall(c, reply, err != nil, at)
-			completed = append(completed, c)
+			l.finishRequest(req, reply, err != nil, at)
+			completed = append(completed, req)
 		}
 	}
 	l.wakeFollower()
@@ -202,32 +202,32 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	}
 }
 
-// finishCall records the final reply to c and schedules any cleanup. connFailed
+// finishRequest records the final reply to c and schedules any cleanup. connFailed
 // indicates that the connection failed before all replies arrived. l.mu must be
 // held.
-func (l *Lane) finishCall(c *Call, reply *node.Reply, connFailed bool, at time.Duration) {
-	c.state = answered
+func (l *Lane) finishRequest(req *Request, reply *node.Reply, connFailed bool, at time.Duration) {
+	req.state = answered
 	cutOff := connFailed && reply.Vote == quorum.Unknown
-	rejected := c.firstHadNoEffect || reply.Nothing
-	if c.Op.Kind == node.OpAcquire && rejected && !c.resent { // it cannot run later, and needs no release
+	rejected := req.firstHadNoEffect || reply.Nothing
+	if req.Op.Kind == node.OpAcquire && rejected && !req.resent { // it cannot run later, and needs no release
 		cutOff, reply.Nothing = false, true
 	}
-	if c.resent && !c.firstHadNoEffect {
-		adjustResentReply(c.Op, reply)
+	if req.resent && !req.firstHadNoEffect {
+		adjustResentReply(req.Op, reply)
 	}
-	c.reply = stableReply(reply)
-	g := c.Grant
+	req.reply = stableReply(reply)
+	g := req.Grant
 	if g == nil {
 		return
 	}
-	g.recordReply(c.Op, reply, cutOff, at)
-	if reply.Vote == quorum.Granted && c.Op.Kind != node.OpRelease {
+	g.recordReply(req.Op, reply, cutOff, at)
+	if reply.Vote == quorum.Granted && req.Op.Kind != node.OpRelease {
 		g.confirmed = l.link.server
 	}
 	switch {
-	case c.cleanup:
+	case req.cleanup:
 		l.handleCleanupReply(g, reply.Vote, at)
-	case c.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, c == g.acquire && g.unwanted:
+	case req.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, req == g.acquire && g.unwanted:
 		l.scheduleCleanup(g, at)
 	}
 }

@@ -113,12 +113,12 @@ func (c *batchBuilder) reset(busy map[string]bool) {
 
 // appendInOrder appends the accepted calls to dst in send order: each half is
 // sorted by kind, and calls of the same kind keep their queue order.
-func (c *batchBuilder) appendInOrder(dst, calls []*Call) []*Call {
-	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
+func (c *batchBuilder) appendInOrder(dst, requests []*Request) []*Request {
+	for _, half := range [2][]*Request{requests[:c.half], requests[c.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
-			for _, c := range half {
-				if c.Op.Kind == kind {
-					dst = append(dst, c)
+			for _, req := range half {
+				if req.Op.Kind == kind {
+					dst = append(dst, req)
 				}
 			}
 		}

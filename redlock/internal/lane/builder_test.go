@@ -12,12 +12,12 @@ import (
 
 // arranged holds a batch's calls and the length of its first half.
 type arranged struct {
-	calls []*Call
+	calls []*Request
 	half  int
 }
 
 // fly splits a queue into batches and puts each in send order.
-func fly(queue []*Call) (batches []arranged) {
+func fly(queue []*Request) (batches []arranged) {
 	var c batchBuilder
 	for len(queue) > 0 {
 		c.reset(nil)
@@ -54,20 +54,20 @@ func TestBatchesPreserveKeyOrder(t *testing.T) {
 		{"Ra Aa Rb Ab", "Ra / Aa Rb | Ab"}, // there is no third half
 		{"Ra Rb Rc Ad Aa", "Ad Ra Rb Rc / Aa"},
 	} {
-		var queue []*Call
+		var queue []*Request
 		for _, name := range names(c.queue) {
-			queue = append(queue, &Call{Op: &node.Op{Kind: kinds[name[0]], Key: name[1:]}})
+			queue = append(queue, &Request{Op: &node.Op{Kind: kinds[name[0]], Key: name[1:]}})
 		}
 		got := ""
 		for i, batch := range fly(queue) {
 			if i > 0 {
 				got += " |"
 			}
-			for j, c := range batch.calls {
+			for j, req := range batch.calls {
 				if j > 0 && j == batch.half {
 					got += " /"
 				}
-				got += " " + string("ASEIR"[c.Op.Kind]) + c.Op.Key
+				got += " " + string("ASEIR"[req.Op.Kind]) + req.Op.Key
 			}
 		}
 		if got != " "+c.want {
@@ -117,13 +117,13 @@ func names(s string) (all []string) {
 func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
-		var queue []*Call
+		var queue []*Request
 		for i := range 1 + rng.IntN(300) {
-			queue = append(queue, &Call{Node: int16(i), Op: &node.Op{
+			queue = append(queue, &Request{Node: int16(i), Op: &node.Op{
 				Kind: node.OpKind(rng.IntN(5)), Key: fmt.Sprint(rng.IntN(1 + rng.IntN(50))),
 			}})
 		}
-		var sent []*Call
+		var sent []*Request
 		for _, batch := range fly(slices.Clone(queue)) {
 			if n := len(batch.calls); n > MaxBatchSize || n == 0 {
 				t.Fatalf("got a batch of %d calls, want 1 to MaxBatchSize", n)
@@ -134,8 +134,8 @@ func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 			t.Fatalf("%d of %d sent", len(sent), len(queue))
 		}
 		at := make([]int, len(queue))
-		for i, c := range sent {
-			at[c.Node] = i
+		for i, req := range sent {
+			at[req.Node] = i
 		}
 		for i, a := range queue {
 			for _, b := range queue[i+1:] {
@@ -149,12 +149,12 @@ func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 }
 
 func BenchmarkBatch(b *testing.B) {
-	var queue []*Call
+	var queue []*Request
 	for i := range MaxBatchSize {
-		queue = append(queue, &Call{Op: &node.Op{Kind: node.OpKind(3 * (i % 2)), Key: fmt.Sprint(i)}})
+		queue = append(queue, &Request{Op: &node.Op{Kind: node.OpKind(3 * (i % 2)), Key: fmt.Sprint(i)}})
 	}
 	var c batchBuilder
-	var batch []*Call
+	var batch []*Request
 	b.ReportAllocs()
 	for b.Loop() {
 		c.reset(nil)
@@ -177,15 +177,15 @@ func TestBatchCombinesOnlySharedOperationsFreely(t *testing.T) {
 		"Ra":      "Ra",
 		"Aa":      "A a",
 	} {
-		var calls []*Call
+		var requests []*Request
 		for _, c := range queue {
-			calls = append(calls, &Call{Node: int16(c), Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
+			requests = append(requests, &Request{Node: int16(c), Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
 		}
 		got := ""
-		for _, batch := range fly(calls) {
+		for _, batch := range fly(requests) {
 			got += " "
-			for _, c := range batch.calls {
-				got += string(rune(c.Node))
+			for _, req := range batch.calls {
+				got += string(rune(req.Node))
 			}
 		}
 		if got[1:] != want {

@@ -54,7 +54,7 @@ func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) 
 
 // fillCleanup appends to batch the cleanup releases that are due and fit, until it has
 // room calls. l.mu must be held.
-func (l *Lane) fillCleanup(batch []*Call, room int, at time.Duration) []*Call {
+func (l *Lane) fillCleanup(batch []*Request, room int, at time.Duration) []*Request {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		if g.retryAt > at || len(batch) == room {
@@ -66,7 +66,7 @@ func (l *Lane) fillCleanup(batch []*Call, room int, at time.Duration) []*Call {
 			return false
 		}
 		g.inCleanup = false
-		batch = append(batch, &Call{Op: op, Grant: g, state: sent, cleanup: true})
+		batch = append(batch, &Request{Op: op, Grant: g, state: sent, cleanup: true})
 		return true
 	})
 	return batch
@@ -122,17 +122,17 @@ func (l *Lane) Disown(g *Grant) {
 // disown implements Disown. It returns false if the acquire has completed, so that
 // the caller must release any key itself. l.mu must be held.
 func (l *Lane) disown(g *Grant) (done bool) {
-	c := g.acquire
-	if c == nil {
+	req := g.acquire
+	if req == nil {
 		return true
 	}
-	neverSent := l.dequeue(c)
+	neverSent := l.dequeue(req)
 	if neverSent {
 		return true
 	}
-	if c.state == sent {
-		g.unwanted = true // finishCall schedules the release
-		c.noResend = true
+	if req.state == sent {
+		g.unwanted = true // finishRequest schedules the release
+		req.noResend = true
 		return true
 	}
 	return false
@@ -145,8 +145,8 @@ func (l *Lane) disown(g *Grant) (done bool) {
 // misses it would order its queue differently from the others.
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
-	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(c.Op.Key, l.Clock.Now()) {
-		c.noResend, g.unwanted = true, true // as if it were in flight
+	if req := g.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.isLate(req.Op.Key, l.Clock.Now()) {
+		req.noResend, g.unwanted = true, true // as if it were in flight
 	} else if !l.disown(g) {
 		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
 	}

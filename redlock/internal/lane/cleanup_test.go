@@ -14,7 +14,7 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 		waiter  *node.Waiter
 		state   state
 		backlog int
-		want    callState
+		want    requestState
 	}{
 		"waiter":     {waiter, working, maxBacklog, queued},
 		"no waiter":  {nil, working, 0, unsent},
@@ -23,13 +23,13 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 	} {
 		l := New(nil, Config{Clock: clock.System{}, Late: time.Hour, Stall: time.Hour})
 		l.state, l.backlog["k"] = test.state, test.backlog
-		c := &Call{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, Grant: &Grant{}}
-		if err := l.Submit(c, l.Clock.Now()); err != nil {
+		req := &Request{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, Grant: &Grant{}}
+		if err := l.Submit(req, l.Clock.Now()); err != nil {
 			t.Fatal(err)
 		}
-		l.Undo(c.Grant)
-		if c.state != test.want || c.Grant.unwanted != (test.want == queued) {
-			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, c.state, c.Grant.unwanted, test.want)
+		l.Undo(req.Grant)
+		if req.state != test.want || req.Grant.unwanted != (test.want == queued) {
+			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.Grant.unwanted, test.want)
 		}
 	}
 }

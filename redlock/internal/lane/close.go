@@ -42,7 +42,7 @@ func (l *Lane) isDrained() bool {
 	if !l.closing {
 		return false
 	}
-	return !l.hasWork() && l.callsInFlight == 0 && len(l.unanswered) == 0
+	return !l.hasWork() && l.requestsInFlight == 0 && len(l.unanswered) == 0
 }
 
 // A Lock identifies a lock token under one key.
@@ -59,13 +59,13 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dropExpired(l.sinceStart(now))
-	calls := slices.Concat(l.queue, l.unanswered)
+	requests := slices.Concat(l.queue, l.unanswered)
 	for _, b := range l.batches {
-		calls = append(calls, b.calls...)
+		requests = append(requests, b.requests...)
 	}
 	grants := slices.Concat(l.cleanup, l.forgotten)
-	for _, c := range calls {
-		if g := c.Grant; g != nil && (c.Op.Kind == node.OpRelease || g.unwanted) {
+	for _, req := range requests {
+		if g := req.Grant; g != nil && (req.Op.Kind == node.OpRelease || g.unwanted) {
 			grants = append(grants, g)
 		}
 	}

@@ -154,7 +154,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	b := new(batch)
 	for l.nextWake() == 0 {
 		l.fillBatch(conn, b)
-		if len(b.calls) == 0 {
+		if len(b.requests) == 0 {
 			break // the keys have expired since nextWake
 		}
 		if err := l.send(ctx, conn, b); err != nil {
@@ -251,7 +251,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 	l.state = next
 	l.reason = reason
 	l.since = now
-	var failed []*Call
+	var failed []*Request
 	if next == down {
 		// There is no connection to resend the unanswered calls on, so they fail too.
 		l.queue = append(l.unanswered, l.queue...)

@@ -17,7 +17,7 @@ import (
 // The zero Grant represents an unused token. The node's Lane.mu guards all
 // fields, and times are relative to the creation of the lane.
 type Grant struct {
-	acquire *Call // the call that sets the key: the original, or the latest restore
+	acquire *Request // the call that sets the key: the original, or the latest restore
 
 	// acquireLink is the connection on which an unanswered acquire was sent, or nil.
 	// extendLink is the same for an unanswered extend.

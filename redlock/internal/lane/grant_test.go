@@ -94,7 +94,7 @@ func TestGrantStateTransitions(t *testing.T) {
 // first could then set the key after the release.
 func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
-		before      callState
+		before      requestState
 		acquireLink *link
 		reason      error
 		want        bool
@@ -113,8 +113,8 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		if c.reason != nil {
 			l.state = down
 		}
-		g := &Grant{acquire: &Call{state: c.before}, acquireLink: c.acquireLink}
-		got := l.Restore(&Call{Op: &node.Op{Kind: node.OpAcquire}, Grant: g}, l.Clock.Now())
+		g := &Grant{acquire: &Request{state: c.before}, acquireLink: c.acquireLink}
+		got := l.Restore(&Request{Op: &node.Op{Kind: node.OpAcquire}, Grant: g}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
 			t.Errorf("%s: Restore = %v with %d calls queued, want %v", name, got, len(l.queue), c.want)
 		}

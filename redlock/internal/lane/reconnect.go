@@ -22,19 +22,19 @@ import (
 // shouldResend reports whether to resend c because err ended the connection
 // before its reply arrived. A call is resent only once, since it may itself be
 // causing the failures. Lane.mu must be held.
-func (c *Call) shouldResend(reply *node.Reply, err error) bool {
+func (req *Request) shouldResend(reply *node.Reply, err error) bool {
 	silent := reply.Vote == quorum.Unknown && errors.Is(err, reply.Err)
-	return silent && !c.cleanup && !c.resent && !c.noResend
+	return silent && !req.cleanup && !req.resent && !req.noResend
 }
 
 // toleratesLateCopy reports whether c may be resent although the node may yet execute its
 // first copy. Lane.mu must be held.
-func (c *Call) toleratesLateCopy() bool {
-	switch c.Op.Kind {
+func (req *Request) toleratesLateCopy() bool {
+	switch req.Op.Kind {
 	case node.OpExtend, node.OpInspect:
 		return true
 	case node.OpRelease: // unless the acquire may follow it, so that its reply proves nothing
-		return c.Grant != nil && !c.Grant.mayOutliveRelease()
+		return req.Grant != nil && !req.Grant.mayOutliveRelease()
 	}
 	return false
 }
@@ -55,22 +55,22 @@ func IsCutOff(err error) bool {
 // front of the queue. Abandoned calls fail instead, as do those that must not run
 // twice if that connection could not be killed. resend returns the failed calls.
 // l.mu must be held.
-func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Call) {
-	var resends []*Call
-	for _, c := range l.unanswered {
-		unsafeToResend := previous == unkillable && !c.toleratesLateCopy()
-		if unsafeToResend || c.noResend {
-			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
-			failed = append(failed, c)
+func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
+	var resends []*Request
+	for _, req := range l.unanswered {
+		unsafeToResend := previous == unkillable && !req.toleratesLateCopy()
+		if unsafeToResend || req.noResend {
+			l.finishRequest(req, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
+			failed = append(failed, req)
 			continue
 		}
-		c.resent = true
-		resends = append(resends, c)
+		req.resent = true
+		resends = append(resends, req)
 	}
 	l.unanswered = nil
-	for _, c := range l.queue {
-		if c.state == queued && c.Op.Kind == node.OpRelease && c.Grant != nil && c.Grant.mayOutliveRelease() {
-			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // the acquire may run after this release
+	for _, req := range l.queue {
+		if req.state == queued && req.Op.Kind == node.OpRelease && req.Grant != nil && req.Grant.mayOutliveRelease() {
+			l.scheduleCleanup(req.Grant, l.sinceStart(now)) // the acquire may run after this release
 		}
 	}
 	l.queue = append(resends, l.queue...)

@@ -41,7 +41,7 @@ func (n *Nodes) Adopt(acquire node.Op) *Claim {
 	acquire.TTL = n.maxTTL
 	r := n.newRound(&Spec{Op: acquire, Start: n.clock.Now()})
 	for i, lane := range n.lanes {
-		lane.Adopt(&r.calls[i], r.start)
+		lane.Adopt(&r.requests[i], r.start)
 	}
 	return r.claim
 }
@@ -107,7 +107,7 @@ func (c *Claim) MayRepeat(i int) bool { return c.round.nodes.lanes[i].MayRepeat(
 // Stamp raises the key's fence counter on node i to number, without waiting for the
 // reply.
 func (c *Claim) Stamp(i int, number fence.Token, now clock.Instant) {
-	c.round.nodes.lanes[i].Submit(&lane.Call{Op: new(c.stampOp(number))}, now)
+	c.round.nodes.lanes[i].Submit(&lane.Request{Op: new(c.stampOp(number))}, now)
 }
 
 func (c *Claim) stampOp(number fence.Token) node.Op {

@@ -28,10 +28,10 @@ func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Insta
 			r.skip(i, ErrSilent)
 		default:
 			for k := range last {
-				n.lanes[i].Submit(&lane.Call{Op: &ops[k]}, start)
+				n.lanes[i].Submit(&lane.Request{Op: &ops[k]}, start)
 			}
 			r.op.Kind = ops[last].Kind // for hasQuorum
-			r.calls[i].Op = &ops[last]
+			r.requests[i].Op = &ops[last]
 			r.send(i)
 		}
 	}

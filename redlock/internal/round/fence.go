@@ -42,12 +42,12 @@ func (r *Round) highestFence() (top fence.Token, agreed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var granted protocol.Fences
-	for i := range r.calls {
+	for i := range r.requests {
 		if r.ballot.Vote(i) == quorum.Granted {
 			granted = granted.With(r.records[i].reply.Fence)
 		}
 	}
-	return granted.Largest, granted.Agreed(len(r.calls))
+	return granted.Largest, granted.Agreed(len(r.requests))
 }
 
 // ErrAbove marks a grant that arrived after the fencing token was chosen, and
@@ -116,7 +116,7 @@ var errNotExtended = errors.New("fence counter not read because the node did not
 func (r *Round) readCounters(ctx context.Context) fence.Token {
 	read := new(Round) // sets no token, so it needs no claim
 	read.init(r.nodes, &Spec{Op: r.claim.Op(node.OpAcquire, r.op.TTL), Start: r.start, Timeout: 2 * r.timeout, Goal: AllVoted}, nil)
-	for i := range read.calls {
+	for i := range read.requests {
 		if r.vote(i) == quorum.Granted {
 			read.send(i)
 		} else {

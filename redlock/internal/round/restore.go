@@ -35,7 +35,7 @@ func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fenc
 		denied(i)
 		return false
 	}
-	return c.round.nodes.lanes[i].Restore(&lane.Call{Op: &op, Grant: &c.grants[i], Receiver: denialReceiver(denied), Node: int16(i)}, now)
+	return c.round.nodes.lanes[i].Restore(&lane.Request{Op: &op, Grant: &c.grants[i], Receiver: denialReceiver(denied), Node: int16(i)}, now)
 }
 
 // A denialReceiver is a [lane.Receiver] that is called only for denials.
