@@ -28,11 +28,11 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 
 	// Wait for the goroutines of this process that came first. If ctx is done
 	// during the wait, the error includes their latest failure.
-	call := turn.Call{Key: key, Reads: l.shared, Stop: l.closing, Clock: l.clock}
-	t := l.queue.Enter(ctx, call, now)
+	caller := turn.Caller{Key: key, Reads: l.shared, Stop: l.closing, Clock: l.clock}
+	t := l.queue.Enter(ctx, caller, now)
 	for t.Follows {
 		var res result
-		res, t = l.followReader(ctx, call, t)
+		res, t = l.followReader(ctx, caller, t)
 		if res.lease != nil {
 			return l.registerLease(res)
 		}

@@ -64,7 +64,7 @@ func TestGoroutinesThatTakeTurnsLeaveGapsButDoNotYield(t *testing.T) {
 		const leases = 100 * freeEvery
 		q, clk, gaps := NewQueue(), clock.NewSkewed(1), 0
 		for i := range leases {
-			if turn := q.Enter(t.Context(), Call{Key: "k", Clock: clk}, clk.Now()); turn.Yield > 0 {
+			if turn := q.Enter(t.Context(), Caller{Key: "k", Clock: clk}, clk.Now()); turn.Yield > 0 {
 				t.Fatalf("lease %d must yield", i)
 			}
 			q.Hold("k", ended{}, clk.Now(), 1)
@@ -95,7 +95,7 @@ func TestQueueRemembersContention(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		q := NewQueue()
 		cycle := func(key string, attempts int, contended bool) {
-			if !q.Enter(t.Context(), Call{Key: key, Clock: clk}, clk.Now()).Mine {
+			if !q.Enter(t.Context(), Caller{Key: key, Clock: clk}, clk.Now()).Mine {
 				t.Fatal("Enter did not grant the turn")
 			}
 			q.Hold(key, ended{}, clk.Now(), attempts)
@@ -107,7 +107,7 @@ func TestQueueRemembersContention(t *testing.T) {
 		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["met"].limit == 0 {
 			t.Fatalf("got %d entries and %d streaks, want only the 2 contended streaks", len(q.entries), len(q.streaks))
 		}
-		if turn := q.Enter(t.Context(), Call{Key: "wanted", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != Yield {
+		if turn := q.Enter(t.Context(), Caller{Key: "wanted", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != Yield {
 			t.Error("Enter on a contended key did not grant the turn with a yield")
 		}
 		q.Leave("wanted")
@@ -124,7 +124,7 @@ func TestFairQueueAwaitsReleaseAndNeverYields(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		clk, q := clock.NewSkewed(1), NewFairQueue()
 		for range 2 * maxStreakLeases {
-			if turn := q.Enter(t.Context(), Call{Key: "k", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != 0 {
+			if turn := q.Enter(t.Context(), Caller{Key: "k", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != 0 {
 				t.Fatalf("Enter = %+v, want the turn without a yield", turn)
 			}
 			q.Hold("k", ended{}, clk.Now(), 2)

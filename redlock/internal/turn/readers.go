@@ -49,7 +49,7 @@ func (q *Queue) Finish(key string) (last bool) {
 
 // Return is like [Queue.Finish] followed by [Queue.Enter], but the caller enters at the
 // front. If it was the last, it keeps the turn, and must end the group's wait.
-func (q *Queue) Return(ctx context.Context, c Call) (t Turn, last bool) {
+func (q *Queue) Return(ctx context.Context, c Caller) (t Turn, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[c.Key]
