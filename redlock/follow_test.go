@@ -303,8 +303,8 @@ func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			return err
 		}), clock.NewSkewed(1), time.Second)
-		submit := func(op Op, g *lane.Grant, r lane.Receiver) {
-			if err := l.Submit(&lane.Request{Op: &op, Grant: g, Receiver: r}, l.Clock.Now()); err != nil {
+		submit := func(op Op, ts *lane.TokenState, r lane.Receiver) {
+			if err := l.Submit(&lane.Request{Op: &op, TokenState: ts, Receiver: r}, l.Clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -312,7 +312,7 @@ func TestReleaseDoesNotOvertakeAcquireThatAwaitsResend(t *testing.T) {
 		time.Sleep(150 * time.Millisecond)
 		submit(inspectOp("is late"), nil, nil)
 		time.Sleep(time.Millisecond)
-		var g lane.Grant
+		var g lane.TokenState
 		submit(acquireOp("k", "t", time.Minute), &g, nil)
 		submit(inspectOp("keeps the connection open"), nil, slowReceiver(50*time.Millisecond))
 		time.Sleep(20 * time.Millisecond)

@@ -991,9 +991,9 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &farNode{}
 		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
-		var k lane.Grant
-		submit := func(op Op, k *lane.Grant) {
-			if err := l.Submit(&lane.Request{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
+		var k lane.TokenState
+		submit := func(op Op, k *lane.TokenState) {
+			if err := l.Submit(&lane.Request{Op: &op, TokenState: k}, l.Clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -1003,7 +1003,7 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 		submit(releaseOp(key, "old"), &k)
 		time.Sleep(20 * time.Millisecond)
 		n.set(func() { n.fails, n.batches = false, nil })
-		submit(acquireOp("slow", "t", time.Minute), &lane.Grant{})
+		submit(acquireOp("slow", "t", time.Minute), &lane.TokenState{})
 		time.Sleep(by - 25*time.Millisecond)
 		if by == time.Second {
 			n.set(func() {

@@ -113,8 +113,8 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 		default:
 			req.state = sent
 			l.waiters.forget(req.Op)
-			if req.Grant != nil {
-				req.Grant.recordSend(req.Op, l.link, at)
+			if req.TokenState != nil {
+				req.TokenState.recordSend(req.Op, l.link, at)
 			}
 			l.filling = append(l.filling, req)
 		}
@@ -216,18 +216,18 @@ func (l *Lane) finishRequest(req *Request, reply *node.Reply, connFailed bool, a
 		adjustResentReply(req.Op, reply)
 	}
 	req.reply = stableReply(reply)
-	g := req.Grant
-	if g == nil {
+	ts := req.TokenState
+	if ts == nil {
 		return
 	}
-	g.recordReply(req.Op, reply, cutOff, at)
+	ts.recordReply(req.Op, reply, cutOff, at)
 	if reply.Vote == quorum.Granted && req.Op.Kind != node.OpRelease {
-		g.confirmed = l.link.server
+		ts.confirmed = l.link.server
 	}
 	switch {
 	case req.cleanup:
-		l.handleCleanupReply(g, reply.Vote, at)
-	case req.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, req == g.acquire && g.unwanted:
-		l.scheduleCleanup(g, at)
+		l.handleCleanupReply(ts, reply.Vote, at)
+	case req.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, req == ts.acquire && ts.unwanted:
+		l.scheduleCleanup(ts, at)
 	}
 }

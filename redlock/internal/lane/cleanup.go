@@ -20,17 +20,17 @@ func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.
 
 // scheduleCleanup schedules a release of g if the node may have its key. l.mu
 // must be held.
-func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
-	if g.state != maybeSet {
+func (l *Lane) scheduleCleanup(ts *TokenState, at time.Duration) {
+	if ts.presence != maybeSet {
 		return
 	}
-	if g.acquire.state == sent {
-		g.acquire.noResend = true
+	if ts.acquire.state == sent {
+		ts.acquire.noResend = true
 	}
-	g.since = at
-	if !g.inCleanup {
-		g.inCleanup, g.tries, g.retryAt = true, 0, 0
-		l.cleanup = append(l.cleanup, g)
+	ts.since = at
+	if !ts.inCleanup {
+		ts.inCleanup, ts.tries, ts.retryAt = true, 0, 0
+		l.cleanup = append(l.cleanup, ts)
 		l.wakeFollower()
 	}
 }
@@ -38,35 +38,35 @@ func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 // handleCleanupReply handles the reply to a cleanup release. It schedules a
 // retry with backoff if the outcome is unknown or a delayed acquire could still
 // set the key. l.mu must be held.
-func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) {
-	if g.inCleanup {
+func (l *Lane) handleCleanupReply(ts *TokenState, vote quorum.Vote, at time.Duration) {
+	if ts.inCleanup {
 		return
 	}
-	keyMayRemain := vote == quorum.Unknown || g.mayOutliveRelease()
+	keyMayRemain := vote == quorum.Unknown || ts.mayOutliveRelease()
 	if !keyMayRemain {
 		return
 	}
-	g.inCleanup = true
-	g.retryAt = at + min(50*time.Millisecond<<g.tries, time.Second)
-	g.tries = min(g.tries+1, 5)
-	l.cleanup = append(l.cleanup, g)
+	ts.inCleanup = true
+	ts.retryAt = at + min(50*time.Millisecond<<ts.tries, time.Second)
+	ts.tries = min(ts.tries+1, 5)
+	l.cleanup = append(l.cleanup, ts)
 }
 
 // fillCleanup appends to batch the cleanup releases that are due and fit, until it has
 // room calls. l.mu must be held.
 func (l *Lane) fillCleanup(batch []*Request, room int, at time.Duration) []*Request {
 	l.dropExpired(at)
-	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
-		if g.retryAt > at || len(batch) == room {
+	l.cleanup = slices.DeleteFunc(l.cleanup, func(ts *TokenState) bool {
+		if ts.retryAt > at || len(batch) == room {
 			return false
 		}
-		acquire := g.acquire.Op
+		acquire := ts.acquire.Op
 		op := &node.Op{Kind: node.OpRelease, Key: acquire.Key, Token: acquire.Token, Fair: acquire.Fair, Shared: acquire.Shared}
 		if !l.builder.fits(op) {
 			return false
 		}
-		g.inCleanup = false
-		batch = append(batch, &Request{Op: op, Grant: g, state: sent, cleanup: true})
+		ts.inCleanup = false
+		batch = append(batch, &Request{Op: op, TokenState: ts, state: sent, cleanup: true})
 		return true
 	})
 	return batch
@@ -77,18 +77,18 @@ func (l *Lane) fillCleanup(batch []*Request, room int, at time.Duration) []*Requ
 // a key too once its TTL has passed, and Unreleased reports it. l.mu must be
 // held.
 func (l *Lane) dropExpired(at time.Duration) {
-	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
-		unread := g.isUnread()
+	l.cleanup = slices.DeleteFunc(l.cleanup, func(ts *TokenState) bool {
+		unread := ts.isUnread()
 		if unread && !l.closing {
 			return false
 		}
-		if at <= g.latestExpiry(l.Drift) {
+		if at <= ts.latestExpiry(l.Drift) {
 			return false
 		}
 		if unread {
-			l.forgotten = append(l.forgotten, g)
+			l.forgotten = append(l.forgotten, ts)
 		}
-		g.inCleanup = false
+		ts.inCleanup = false
 		return true
 	})
 }
@@ -102,8 +102,8 @@ func (l *Lane) nextWake() time.Duration {
 	defer l.mu.Unlock()
 	l.dropExpired(at)
 	wake := IdlePing
-	for _, g := range l.cleanup {
-		if wait := g.retryAt - at; wait > 0 || !l.inFlight() {
+	for _, ts := range l.cleanup {
+		if wait := ts.retryAt - at; wait > 0 || !l.inFlight() {
 			wake = min(wake, max(0, wait))
 		}
 	}
@@ -113,16 +113,16 @@ func (l *Lane) nextWake() time.Duration {
 // Disown cancels g's pending acquire. A queued acquire is dropped, and one in
 // flight is released as soon as its reply arrives. A completed acquire is not
 // undone.
-func (l *Lane) Disown(g *Grant) {
+func (l *Lane) Disown(ts *TokenState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.disown(g)
+	l.disown(ts)
 }
 
 // disown implements Disown. It returns false if the acquire has completed, so that
 // the caller must release any key itself. l.mu must be held.
-func (l *Lane) disown(g *Grant) (done bool) {
-	req := g.acquire
+func (l *Lane) disown(ts *TokenState) (done bool) {
+	req := ts.acquire
 	if req == nil {
 		return true
 	}
@@ -131,7 +131,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 		return true
 	}
 	if req.state == sent {
-		g.unwanted = true // finishRequest schedules the release
+		ts.unwanted = true // finishRequest schedules the release
 		req.noResend = true
 		return true
 	}
@@ -143,12 +143,12 @@ func (l *Lane) disown(g *Grant) (done bool) {
 //
 // A waiter's acquire is still sent unless the lane is late, because a node that
 // misses it would order its queue differently from the others.
-func (l *Lane) Undo(g *Grant) {
+func (l *Lane) Undo(ts *TokenState) {
 	l.mu.Lock()
-	if req := g.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.isLate(req.Op.Key, l.Clock.Now()) {
-		req.noResend, g.unwanted = true, true // as if it were in flight
-	} else if !l.disown(g) {
-		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
+	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.isLate(req.Op.Key, l.Clock.Now()) {
+		req.noResend, ts.unwanted = true, true // as if it were in flight
+	} else if !l.disown(ts) {
+		l.scheduleCleanup(ts, l.sinceStart(l.Clock.Now()))
 	}
 	l.mu.Unlock()
 	l.wakeUp()

@@ -23,13 +23,13 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 	} {
 		l := New(nil, Config{Clock: clock.System{}, Late: time.Hour, Stall: time.Hour})
 		l.state, l.backlog["k"] = test.state, test.backlog
-		req := &Request{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, Grant: &Grant{}}
+		req := &Request{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, TokenState: &TokenState{}}
 		if err := l.Submit(req, l.Clock.Now()); err != nil {
 			t.Fatal(err)
 		}
-		l.Undo(req.Grant)
-		if req.state != test.want || req.Grant.unwanted != (test.want == queued) {
-			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.Grant.unwanted, test.want)
+		l.Undo(req.TokenState)
+		if req.state != test.want || req.TokenState.unwanted != (test.want == queued) {
+			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.TokenState.unwanted, test.want)
 		}
 	}
 }

@@ -65,15 +65,15 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	}
 	grants := slices.Concat(l.cleanup, l.forgotten)
 	for _, req := range requests {
-		if g := req.Grant; g != nil && (req.Op.Kind == node.OpRelease || g.unwanted) {
-			grants = append(grants, g)
+		if ts := req.TokenState; ts != nil && (req.Op.Kind == node.OpRelease || ts.unwanted) {
+			grants = append(grants, ts)
 		}
 	}
 	locks := make(map[Lock]time.Duration)
-	for _, g := range grants {
-		if g.state == maybeSet || g.acquire.state == queued {
-			lock := Lock{g.acquire.Op.Key, g.acquire.Op.Token}
-			locks[lock] = max(locks[lock], g.maxLifetime())
+	for _, ts := range grants {
+		if ts.presence == maybeSet || ts.acquire.state == queued {
+			lock := Lock{ts.acquire.Op.Key, ts.acquire.Op.Token}
+			locks[lock] = max(locks[lock], ts.maxLifetime())
 		}
 	}
 	return locks

@@ -8,15 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A Grant tracks whether one node may be storing one lock token. It determines
+// A TokenState tracks whether one node may be storing one lock token. It determines
 // whether a release is needed, how long to retry it, and whether the key may be
 // set again. The state transitions are:
 //
 //	neverSet ──sent──▶ maybeSet ──denied, or released──▶ gone
 //
-// The zero Grant represents an unused token. The node's Lane.mu guards all
+// The zero TokenState represents an unused token. The node's Lane.mu guards all
 // fields, and times are relative to the creation of the lane.
-type Grant struct {
+type TokenState struct {
 	acquire *Request // the call that sets the key: the original, or the latest restore
 
 	// acquireLink is the connection on which an unanswered acquire was sent, or nil.
@@ -30,25 +30,25 @@ type Grant struct {
 
 	retryAt time.Duration // when to send the next cleanup release
 
-	state     grantState
+	presence  keyPresence
 	unwanted  bool  // release the key as soon as the acquire in flight completes
 	inCleanup bool  // the grant is in Lane.cleanup
 	tries     uint8 // number of cleanup retries, capped at 5
 }
 
-// Inherited returns the Grant for a new token that will replace the token of an
+// Inherited returns the TokenState for a new token that will replace the token of an
 // existing key. ttl is the longest TTL that the key may already have.
-func Inherited(ttl time.Duration) Grant { return Grant{ttl: ttl} }
+func Inherited(ttl time.Duration) TokenState { return TokenState{ttl: ttl} }
 
-type grantState uint8
+type keyPresence uint8
 
 const (
-	neverSet grantState = iota // the acquire was not sent, or definitely had no effect
-	maybeSet                   // the node may have the key
-	gone                       // the node has confirmed that it does not have the key
+	neverSet keyPresence = iota // the acquire was not sent, or definitely had no effect
+	maybeSet                    // the node may have the key
+	gone                        // the node has confirmed that it does not have the key
 )
 
-// A link records whether commands sent on a connection may still run. A Grant
+// A link records whether commands sent on a connection may still run. A TokenState
 // refers to it when an operation got no reply on that connection.
 type link struct {
 	fate   fate
@@ -76,34 +76,36 @@ func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.
 
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
-func (g *Grant) maySetLater() bool { return g.acquireLink.mayAct() }
+func (ts *TokenState) maySetLater() bool { return ts.acquireLink.mayAct() }
 
 // isSettled reports whether no request that sets the key is queued, in flight or
 // may still be executed.
-func (g *Grant) isSettled() bool {
-	return g.acquire.state != queued && g.acquire.state != sent && !g.maySetLater()
+func (ts *TokenState) isSettled() bool {
+	return ts.acquire.state != queued && ts.acquire.state != sent && !ts.maySetLater()
 }
 
 // mayOutliveRelease reports whether the acquire could run after a release,
 // because it got no reply on a connection that could not be killed. The release
 // must then be repeated.
-func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.acquireLink.fate == unkillable }
+func (ts *TokenState) mayOutliveRelease() bool {
+	return ts.maySetLater() && ts.acquireLink.fate == unkillable
+}
 
 // isUnread reports whether the node may have yet to read the acquire: it is in
 // flight, or got no reply on a connection that has not been killed or replaced.
-func (g *Grant) isUnread() bool { return g.maySetLater() && g.acquireLink.fate == open }
+func (ts *TokenState) isUnread() bool { return ts.maySetLater() && ts.acquireLink.fate == open }
 
 // expiresSoon reports whether the node may have the key, but for less than half of its TTL.
-func (g *Grant) expiresSoon(now time.Duration) bool {
-	left := g.since + g.ttl - now
-	return g.state == maybeSet && 0 < left && left < g.ttl/2
+func (ts *TokenState) expiresSoon(now time.Duration) bool {
+	left := ts.since + ts.ttl - now
+	return ts.presence == maybeSet && 0 < left && left < ts.ttl/2
 }
 
 // latestExpiry returns the time by which the key will have expired. The bound
 // does not hold while isUnread reports true.
-func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
-	since, ttl := g.since, g.maxLifetime()
-	for _, l := range []*link{g.acquireLink, g.extendLink} {
+func (ts *TokenState) latestExpiry(d clock.Drift) time.Duration {
+	since, ttl := ts.since, ts.maxLifetime()
+	for _, l := range []*link{ts.acquireLink, ts.extendLink} {
 		if l != nil {
 			since = max(since, l.since)
 		}
@@ -114,35 +116,35 @@ func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
 // maxLifetime returns the longest time that the node may keep the key. A
 // pending extend doubles it, because the extend could run just before the key
 // expires.
-func (g *Grant) maxLifetime() time.Duration {
-	if g.extendLink.mayAct() {
-		return 2 * g.ttl
+func (ts *TokenState) maxLifetime() time.Duration {
+	if ts.extendLink.mayAct() {
+		return 2 * ts.ttl
 	}
-	return g.ttl
+	return ts.ttl
 }
 
 // recordSend records that op is being sent on the given connection.
-func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
+func (ts *TokenState) recordSend(op *node.Op, on *link, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
-		g.state, g.acquireLink, g.since = maybeSet, on, now
+		ts.presence, ts.acquireLink, ts.since = maybeSet, on, now
 	case node.OpExtend:
-		if g.extendLink.mayAct() && g.extendLink.fate == unkillable {
+		if ts.extendLink.mayAct() && ts.extendLink.fate == unkillable {
 			break // keep tracking the earlier extend, which may run after this one
 		}
-		g.extendLink = on
+		ts.extendLink = on
 	default:
 		return
 	}
-	g.ttl = max(g.ttl, op.TTL)
+	ts.ttl = max(ts.ttl, op.TTL)
 }
 
 // recordReply records the node's reply to op. cutOff indicates that the
 // connection failed before a reply arrived.
-func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
+func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
 	if op.Kind == node.OpRelease {
-		if reply.Vote != quorum.Unknown && !g.maySetLater() {
-			g.state = gone
+		if reply.Vote != quorum.Unknown && !ts.maySetLater() {
+			ts.presence = gone
 		}
 		return
 	}
@@ -151,17 +153,17 @@ func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now tim
 	}
 	switch {
 	case op.Kind == node.OpExtend:
-		if g.extendLink != nil && g.extendLink.fate == open {
-			g.extendLink = nil
+		if ts.extendLink != nil && ts.extendLink.fate == open {
+			ts.extendLink = nil
 		}
-		g.since = now
+		ts.since = now
 	case setsToken(op):
-		g.acquireLink = nil
-		g.since = now
+		ts.acquireLink = nil
+		ts.since = now
 		if reply.Nothing {
-			g.state = neverSet
+			ts.presence = neverSet
 		} else if reply.Vote == quorum.Denied {
-			g.state = gone
+			ts.presence = gone
 		}
 	}
 }

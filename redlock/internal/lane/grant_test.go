@@ -18,71 +18,86 @@ func TestGrantStateTransitions(t *testing.T) {
 	granted, denied := &node.Reply{Vote: quorum.Granted}, &node.Reply{Vote: quorum.Denied}
 	nothing, unknown := &node.Reply{Vote: quorum.Unknown, Nothing: true}, &node.Reply{Vote: quorum.Unknown}
 	for name, c := range map[string]struct {
-		happens func(g *Grant, on *link)
-		state   grantState
+		happens func(ts *TokenState, on *link)
+		state   keyPresence
 		mayCome bool // expected result of maySetLater
 		lingers bool // expected result of mayOutliveRelease
 		ends    time.Duration
 	}{
-		"unused":          {func(g *Grant, on *link) {}, neverSet, false, false, 0},
-		"sent":            {func(g *Grant, on *link) { g.recordSend(acquire, on, 1) }, maybeSet, true, false, 1 + minute},
-		"granted":         {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, granted, false, 5) }, maybeSet, false, false, 5 + minute},
-		"denied":          {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, denied, false, 5) }, gone, false, false, 5 + minute},
-		"rejected":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, nothing, false, 5) }, neverSet, false, false, 5 + minute},
-		"an error":        {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, false, 5) }, maybeSet, false, false, 5 + minute},
-		"connection lost": {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, true, 5) }, maybeSet, true, false, 1 + minute},
-		"connection lost, and killed": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, unknown, true, 5)
+		"unused": {func(ts *TokenState, on *link) {}, neverSet, false, false, 0},
+		"sent":   {func(ts *TokenState, on *link) { ts.recordSend(acquire, on, 1) }, maybeSet, true, false, 1 + minute},
+		"granted": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
+		}, maybeSet, false, false, 5 + minute},
+		"denied": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, denied, false, 5)
+		}, gone, false, false, 5 + minute},
+		"rejected": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, nothing, false, 5)
+		}, neverSet, false, false, 5 + minute},
+		"an error": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, false, 5)
+		}, maybeSet, false, false, 5 + minute},
+		"connection lost": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, true, 5)
+		}, maybeSet, true, false, 1 + minute},
+		"connection lost, and killed": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = killed, 9
 		}, maybeSet, false, false, 9 + minute},
-		"connection lost, and unkillable": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, unknown, true, 5)
+		"connection lost, and unkillable": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = unkillable, 9
 		}, maybeSet, true, true, 9 + minute},
-		"unkillable until the node restarted": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, unknown, true, 5)
+		"unkillable until the node restarted": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since, on.server.ended = unkillable, 9, true
 		}, maybeSet, false, false, 9 + minute},
-		"answered, then unkillable": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, granted, false, 5)
+		"answered, then unkillable": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
 			on.fate, on.since = unkillable, 9
 		}, maybeSet, false, false, 5 + minute},
-		"extended": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, granted, false, 5)
-			g.recordSend(extend, on, 6)
-			g.recordReply(extend, granted, false, 8)
+		"extended": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
+			ts.recordSend(extend, on, 6)
+			ts.recordReply(extend, granted, false, 8)
 		}, maybeSet, false, false, 8 + 2*minute},
-		"extend pending": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, granted, false, 5)
-			g.recordSend(extend, on, 6)
+		"extend pending": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
+			ts.recordSend(extend, on, 6)
 		}, maybeSet, false, false, 5 + 4*minute},
-		"released": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, granted, false, 5)
-			g.recordReply(release, denied, false, 8)
+		"released": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
+			ts.recordReply(release, denied, false, 8)
 		}, gone, false, false, 5 + minute},
-		"release outcome unknown": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, granted, false, 5)
-			g.recordReply(release, unknown, false, 8)
+		"release outcome unknown": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, granted, false, 5)
+			ts.recordReply(release, unknown, false, 8)
 		}, maybeSet, false, false, 5 + minute},
-		"released before its acquire": {func(g *Grant, on *link) {
-			g.recordSend(acquire, on, 1)
-			g.recordReply(acquire, unknown, true, 5)
+		"released before its acquire": {func(ts *TokenState, on *link) {
+			ts.recordSend(acquire, on, 1)
+			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = unkillable, 9
-			g.recordReply(release, denied, false, 10)
+			ts.recordReply(release, denied, false, 10)
 		}, maybeSet, true, true, 9 + minute},
 	} {
-		var g Grant
+		var g TokenState
 		c.happens(&g, &link{server: &server{}})
-		if g.state != c.state || g.maySetLater() != c.mayCome || g.mayOutliveRelease() != c.lingers {
-			t.Errorf("%s: got state %d, maySetLater %v, mayOutliveRelease %v; want %d, %v, %v", name, g.state, g.maySetLater(), g.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
+		if g.presence != c.state || g.maySetLater() != c.mayCome || g.mayOutliveRelease() != c.lingers {
+			t.Errorf("%s: got state %d, maySetLater %v, mayOutliveRelease %v; want %d, %v, %v", name, g.presence, g.maySetLater(), g.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
 		}
 		if got := g.latestExpiry(clock.Drift{}) - (clock.Drift{}).Over(g.maxLifetime()); got != c.ends {
 			t.Errorf("%s: got expiry %v, want %v", name, got, c.ends)
@@ -113,8 +128,8 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		if c.reason != nil {
 			l.state = down
 		}
-		g := &Grant{acquire: &Request{state: c.before}, acquireLink: c.acquireLink}
-		got := l.Restore(&Request{Op: &node.Op{Kind: node.OpAcquire}, Grant: g}, l.Clock.Now())
+		ts := &TokenState{acquire: &Request{state: c.before}, acquireLink: c.acquireLink}
+		got := l.Restore(&Request{Op: &node.Op{Kind: node.OpAcquire}, TokenState: ts}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
 			t.Errorf("%s: Restore = %v with %d calls queued, want %v", name, got, len(l.queue), c.want)
 		}
@@ -124,13 +139,13 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 // The first copy of an acquire may have set the key even if the second is
 // rejected.
 func TestRejectedResendStillNeedsRelease(t *testing.T) {
-	g := Grant{}
+	g := TokenState{}
 	op := node.Op{Kind: node.OpAcquire, TTL: time.Second}
 	g.recordSend(&op, &link{fate: killed, server: &server{}}, 0)
 	reply := node.Reply{Vote: quorum.Unknown, Err: errors.New("OOM"), Nothing: true}
 	adjustResentReply(&op, &reply)
 	g.recordReply(&op, &reply, false, 0)
-	if g.state != maybeSet {
+	if g.presence != maybeSet {
 		t.Error("grant is not marked as needing a release")
 	}
 }

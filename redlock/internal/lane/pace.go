@@ -73,7 +73,7 @@ func (l *Lane) isNeeded(now clock.Instant) bool {
 	}
 	// A key whose acquire got no reply stays in the list for as long as the node is down.
 	at := l.sinceStart(now)
-	return slices.ContainsFunc(l.cleanup, func(g *Grant) bool { return at <= g.latestExpiry(l.Drift) })
+	return slices.ContainsFunc(l.cleanup, func(ts *TokenState) bool { return at <= ts.latestExpiry(l.Drift) })
 }
 
 // idlePause returns the delay after a failed attempt to connect to a node that is not

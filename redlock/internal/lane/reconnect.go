@@ -34,7 +34,7 @@ func (req *Request) toleratesLateCopy() bool {
 	case node.OpExtend, node.OpInspect:
 		return true
 	case node.OpRelease: // unless the acquire may follow it, so that its reply proves nothing
-		return req.Grant != nil && !req.Grant.mayOutliveRelease()
+		return req.TokenState != nil && !req.TokenState.mayOutliveRelease()
 	}
 	return false
 }
@@ -69,8 +69,8 @@ func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 	}
 	l.unanswered = nil
 	for _, req := range l.queue {
-		if req.state == queued && req.Op.Kind == node.OpRelease && req.Grant != nil && req.Grant.mayOutliveRelease() {
-			l.scheduleCleanup(req.Grant, l.sinceStart(now)) // the acquire may run after this release
+		if req.state == queued && req.Op.Kind == node.OpRelease && req.TokenState != nil && req.TokenState.mayOutliveRelease() {
+			l.scheduleCleanup(req.TokenState, l.sinceStart(now)) // the acquire may run after this release
 		}
 	}
 	l.queue = append(resends, l.queue...)
@@ -79,10 +79,10 @@ func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 
 // MayRepeat reports whether g's acquire was sent twice and the node may still run
 // the second copy. It could then set the key again after another client deleted it.
-func (l *Lane) MayRepeat(g *Grant) bool {
+func (l *Lane) MayRepeat(ts *TokenState) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return g.acquire.resent && g.acquire.Op.Kind == node.OpAcquire && g.maySetLater()
+	return ts.acquire.resent && ts.acquire.Op.Kind == node.OpAcquire && ts.maySetLater()
 }
 
 // An idler is a Conn that can detect a disconnect while idle.
@@ -263,7 +263,7 @@ func (l *Lane) replaceLink(previous fate, restarted bool, now clock.Instant) {
 		reached = &server{}
 	}
 	l.link = &link{server: reached}
-	for _, g := range l.cleanup {
-		g.retryAt = 0
+	for _, ts := range l.cleanup {
+		ts.retryAt = 0
 	}
 }

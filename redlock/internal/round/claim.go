@@ -14,9 +14,9 @@ import (
 // A Claim tracks which nodes may hold one lock token, from the round that set the
 // token until it is released or undone. It is safe for concurrent use.
 type Claim struct {
-	round  Round        // sets the token; stored here to save an allocation
-	grants []lane.Grant // one per node, owned by that node's lane
-	inline [inlineNodes]lane.Grant
+	round  Round             // sets the token; stored here to save an allocation
+	states []lane.TokenState // one per node, owned by that node's lane
+	inline [inlineNodes]lane.TokenState
 
 	// These fields of the Spec apply only to an acquire.
 	nodeTimeout time.Duration
@@ -26,10 +26,10 @@ type Claim struct {
 // newClaim returns the claim of s.Op. The caller must initialize its round.
 func (n *Nodes) newClaim(s *Spec) *Claim {
 	c := &Claim{nodeTimeout: s.NodeTimeout, previous: s.Previous}
-	c.grants = perNode(n, &c.inline)
+	c.states = perNode(n, &c.inline)
 	if s.Op.Kind == node.OpSwap {
-		for i := range c.grants {
-			c.grants[i] = lane.Inherited(n.maxTTL)
+		for i := range c.states {
+			c.states[i] = lane.Inherited(n.maxTTL)
 		}
 	}
 	return c
@@ -63,7 +63,7 @@ func (c *Claim) WasContended() bool { return c.round.Tally().Denied > 0 }
 // before any later operation on the key.
 func (c *Claim) Undo() {
 	for i, lane := range c.round.nodes.lanes {
-		lane.Undo(&c.grants[i])
+		lane.Undo(&c.states[i])
 	}
 }
 
@@ -79,7 +79,7 @@ func (c *Claim) UndoPrevious() {
 	previous := swap.nodes.Adopt(op)
 	for i, lane := range swap.nodes.lanes {
 		if swap.vote(i) != quorum.Granted {
-			lane.Undo(&previous.grants[i])
+			lane.Undo(&previous.states[i])
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (c *Claim) UndoPrevious() {
 // completed.
 func (c *Claim) Disown() {
 	for i, lane := range c.round.nodes.lanes {
-		lane.Disown(&c.grants[i])
+		lane.Disown(&c.states[i])
 	}
 }
 
@@ -96,13 +96,13 @@ func (c *Claim) Disown() {
 // the key.
 func (c *Claim) Leave() {
 	for i, lane := range c.round.nodes.lanes {
-		lane.Leave(&c.grants[i])
+		lane.Leave(&c.states[i])
 	}
 }
 
 // MayRepeat reports whether node i may yet execute an acquire that was resent after
 // a reconnect.
-func (c *Claim) MayRepeat(i int) bool { return c.round.nodes.lanes[i].MayRepeat(&c.grants[i]) }
+func (c *Claim) MayRepeat(i int) bool { return c.round.nodes.lanes[i].MayRepeat(&c.states[i]) }
 
 // Stamp raises the key's fence counter on node i to number, without waiting for the
 // reply.

@@ -11,11 +11,11 @@ import (
 )
 
 // IsSettled reports whether node i can get the key only through [Claim.Restore].
-func (c *Claim) IsSettled(i int) bool { return c.round.nodes.lanes[i].IsSettled(&c.grants[i]) }
+func (c *Claim) IsSettled(i int) bool { return c.round.nodes.lanes[i].IsSettled(&c.states[i]) }
 
 // HasConfirmed reports whether node i has confirmed the key since the latest restore,
 // and is not known to have restarted afterward.
-func (c *Claim) HasConfirmed(i int) bool { return c.round.nodes.lanes[i].HasConfirmed(&c.grants[i]) }
+func (c *Claim) HasConfirmed(i int) bool { return c.round.nodes.lanes[i].HasConfirmed(&c.states[i]) }
 
 // Restore queues an operation that sets the key for ttl on node i, and reports whether
 // it did. holder is what the node has instead of the token. Restore sends nothing if
@@ -35,7 +35,7 @@ func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fenc
 		denied(i)
 		return false
 	}
-	return c.round.nodes.lanes[i].Restore(&lane.Request{Op: &op, Grant: &c.grants[i], Receiver: denialReceiver(denied), Node: int16(i)}, now)
+	return c.round.nodes.lanes[i].Restore(&lane.Request{Op: &op, TokenState: &c.states[i], Receiver: denialReceiver(denied), Node: int16(i)}, now)
 }
 
 // A denialReceiver is a [lane.Receiver] that is called only for denials.
