@@ -102,7 +102,7 @@ func (a access) WasFreed(ctx context.Context, held any) bool {
 	defer l.endCall()
 	// An extension never shortens a TTL, so this one only checks the lock token.
 	outcome, _ := l.nodes.Start(round.Spec{
-		Op: lease.claim.Op(OpExtend, time.Millisecond), Claim: lease.claim,
+		Op: lease.tracker.Op(OpExtend, time.Millisecond), Tracker: lease.tracker,
 		Start: l.clock.Now(), Timeout: l.nodeTimeout,
 	}).Wait(ctx)
 	if now := l.clock.Now(); outcome == quorum.Refused && !lease.isExpired(now) {

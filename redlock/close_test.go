@@ -422,7 +422,7 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		lease := acquire(t, newLocker(t, nodes, Config{}), "k")
-		claim := weak.Make(lease.claim)
+		claim := weak.Make(lease.tracker)
 		synctest.Wait()
 		if err := lease.Release(t.Context()); err != nil {
 			t.Fatal(err)

@@ -249,7 +249,7 @@ func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, n := range mem {
 			c := dialConn(t, n, connLimit)
-			again := lease.claim.Op(OpAcquire, time.Hour)
+			again := lease.tracker.Op(OpAcquire, time.Hour)
 			again.Fence = nowAsFencingToken()
 			if got := mustSend(t, c, again)[0].Reply; got != (Reply{Vote: quorum.Granted, Fence: lease.Fence()}) {
 				t.Errorf("got %+v, want a grant with fencing token %d", got, lease.Fence())

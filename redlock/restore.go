@@ -47,11 +47,11 @@ func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, 
 	}
 	e.number = l.placement.Begin()
 	for i := range nodes.Len() {
-		e.settled[i] = l.claim.IsSettled(i)
+		e.settled[i] = l.tracker.IsSettled(i)
 	}
 	l.mu.Unlock()
 	e.round = nodes.Start(round.Spec{
-		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
+		Op: l.tracker.Op(OpExtend, ttl), Tracker: l.tracker,
 		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
 	})
 	return e
@@ -89,7 +89,7 @@ func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
 		return protocol.Silent
 	case l.locker.voters.Quarantined(i, e.round.Started(), l.locker.clock.Now()) != nil:
 		return protocol.Missing
-	case l.claim.HasConfirmed(i):
+	case l.tracker.HasConfirmed(i):
 		return protocol.Vanished
 	}
 	return protocol.Missing
@@ -135,7 +135,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 			continue
 		}
 		// Queue the restore under l.mu, so that the lease cannot end first.
-		queued := l.claim.Restore(i, holder, ttl, l.fence, now, e.recordDenial)
+		queued := l.tracker.Restore(i, holder, ttl, l.fence, now, e.recordDenial)
 		if !queued {
 			continue
 		}
@@ -153,7 +153,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 	for _, i := range needFence {
 		// OpAcquire raises the fence counter only to a limit based on the
 		// node's clock, so the counter may still be below the fencing token.
-		l.claim.Stamp(i, l.fence, now)
+		l.tracker.Stamp(i, l.fence, now)
 	}
 	if repeatExtension {
 		e.repeat(now)

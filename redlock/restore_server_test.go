@@ -157,7 +157,7 @@ func acquireBareMajority(t *testing.T, l *Locker, servers []*realServer, key str
 		t.Fatal(err)
 	}
 	for i := range servers {
-		poll.Equal(t, "node has replied", true, func() bool { return lease.claim.IsSettled(i) })
+		poll.Equal(t, "node has replied", true, func() bool { return lease.tracker.IsSettled(i) })
 	}
 	for _, s := range rest {
 		s.do(t, "del", key)

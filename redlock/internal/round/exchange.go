@@ -16,7 +16,7 @@ var errNothingToSend = errors.New("not sent a request")
 // operation. It waits for all of them, until timeout has passed since start. It skips a node
 // that has no operations, or has already been silent for that long.
 //
-// The operations create no [Claim], so nothing undoes them.
+// The operations create no [TokenTracker], so nothing undoes them.
 func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Vote {
 	r := new(Round)
 	r.init(n, &Spec{Start: start, Timeout: timeout, Goal: AllVoted}, nil)

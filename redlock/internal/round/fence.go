@@ -25,12 +25,12 @@ import (
 // Nodes that are behind, or that grant late, are updated in the background.
 func (r *Round) AgreeOnFence(ctx context.Context) (fence.Token, quorum.Outcome, []Vote) {
 	top, agreed := r.highestFence()
-	m := &fenceAgreement{claim: r.claim, fence: top}
+	m := &fenceAgreement{claim: r.tracker, fence: top}
 	if agreed {
 		r.OnReply(m.raiseNodeFence)
 		return top, quorum.Won, nil
 	}
-	m.stamp = r.nodes.newRound(&Spec{Op: r.claim.stampOp(top), Start: r.start, Timeout: r.timeout})
+	m.stamp = r.nodes.newRound(&Spec{Op: r.tracker.stampOp(top), Start: r.start, Timeout: r.timeout})
 	r.OnReply(m.raiseNodeFence)
 	outcome, votes := m.stamp.Wait(ctx)
 	return top, outcome, votes
@@ -57,7 +57,7 @@ var ErrAbove = errors.New("fence counter is above the chosen fencing token")
 // A fenceAgreement raises the nodes' fence counters to an attempt's fencing
 // token as their acquire replies arrive.
 type fenceAgreement struct {
-	claim *Claim
+	claim *TokenTracker
 	fence fence.Token
 	stamp *Round // nil if a quorum already agrees
 }
@@ -114,8 +114,8 @@ var errNotExtended = errors.New("fence counter not read because the node did not
 // that already holds the token. It skips nodes that did not grant r, because they
 // would set the key and raise the counter.
 func (r *Round) readCounters(ctx context.Context) fence.Token {
-	read := new(Round) // sets no token, so it needs no claim
-	read.init(r.nodes, &Spec{Op: r.claim.Op(node.OpAcquire, r.op.TTL), Start: r.start, Timeout: 2 * r.timeout, Goal: AllVoted}, nil)
+	read := new(Round) // sets no token, so it needs no tracker
+	read.init(r.nodes, &Spec{Op: r.tracker.Op(node.OpAcquire, r.op.TTL), Start: r.start, Timeout: 2 * r.timeout, Goal: AllVoted}, nil)
 	for i := range read.requests {
 		if r.vote(i) == quorum.Granted {
 			read.send(i)
