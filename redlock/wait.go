@@ -30,9 +30,9 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 	// during the wait, the error includes their latest failure.
 	caller := turn.Caller{Key: key, Reads: l.shared, Stop: l.closing, Clock: l.clock}
 	t := l.queue.Enter(ctx, caller, now)
-	for t.Follows {
+	for t.InGroup {
 		var res result
-		res, t = l.followReader(ctx, caller, t)
+		res, t = l.attemptInGroup(ctx, caller, t)
 		if res.lease != nil {
 			return l.registerLease(res)
 		}

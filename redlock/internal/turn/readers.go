@@ -31,7 +31,7 @@ func (q *Queue) Admit(key string, w Wait) bool {
 	e.overload.recordLease(&e.waiting)
 	r := &e.readers
 	for ; r.following < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.following++ {
-		e.start(Turn{Follows: true, Wait: w})
+		e.start(Turn{InGroup: true, Wait: w})
 	}
 	r.limit, r.admitted, r.fullSince = min(2*r.limit+1, maxGroup), true, clock.Instant{}
 	return r.following > 0
