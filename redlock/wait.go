@@ -136,7 +136,7 @@ func (l *Locker) passTurn(key string, won *Lease, p pacer, wasted bool) {
 // attempt would fail, but keep the key from other clients until it has been undone.
 func (l *Locker) attemptInTime(ctx context.Context, key string, plan attemptPlan) result {
 	if l.areNodesTooSlow(ctx) {
-		if res := l.probe(ctx, key); res.err != nil {
+		if res := l.checkLatency(ctx, key); res.err != nil {
 			return res
 		}
 	}
@@ -154,9 +154,9 @@ func (l *Locker) recordUnanswered(res result, start clock.Instant) {
 	}
 }
 
-// probe measures whether the nodes are still too slow, and returns a failure if so. It
+// checkLatency measures whether the nodes are still too slow, and returns a failure if so. It
 // extends key with a new token, which changes nothing and needs no further permission.
-func (l *Locker) probe(ctx context.Context, key string) result {
+func (l *Locker) checkLatency(ctx context.Context, key string) result {
 	op := Op{Kind: OpExtend, Key: l.prefixedKey(key), Token: newToken(), TTL: l.ttl}
 	outcome, cast := l.nodes.Start(round.Spec{Op: op, Start: l.clock.Now(), Timeout: l.nodeTimeout}).Wait(ctx)
 	votes := l.exportVotes(cast)

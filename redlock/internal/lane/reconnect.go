@@ -149,11 +149,11 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 	}
 }
 
-// minProbeDelay is the minimum wait for a reply before trying a second
+// minOverdueDelay is the minimum wait for a reply before trying a second
 // connection, because replies occasionally take this long on a busy machine. If
 // half of the callers' longest node timeout is shorter, that is the minimum
 // instead.
-const minProbeDelay = 25 * time.Millisecond
+const minOverdueDelay = 25 * time.Millisecond
 
 // errOverdue means that a stalled connection was replaced with a working one.
 var errOverdue = errors.New("reply overdue; switching to a new connection")
@@ -229,7 +229,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	oldest = l.batches[0].sentAt
 	callerLimit := l.Late / 2
 	if !l.cannotKill {
-		callerLimit = min(callerLimit, max(l.minTimeout/2, minProbeDelay))
+		callerLimit = min(callerLimit, max(l.minTimeout/2, minOverdueDelay))
 	}
 	usual = max(usual, callerLimit)
 	limit := usual

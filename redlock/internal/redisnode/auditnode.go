@@ -79,7 +79,7 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 		err = c.tryScripts(ctx, key, n.fenced, known, f)
 	}
 	if err == nil && c.flagKey != "" && f.RefusedWrites == "" { // see queryFacts
-		err = c.probeFair(known, f)
+		err = c.checkFairPermissions(known, f)
 	}
 	if err != nil {
 		return nil, err

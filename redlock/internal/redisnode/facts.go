@@ -39,7 +39,7 @@ func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock,
 		return nil, err
 	}
 	// This must be last: go-redis drops the connection after a rejected write.
-	switch err := c.probePermissions(ctx, key, known, f); {
+	switch err := c.checkPermissions(ctx, key, known, f); {
 	case err != nil && c.peer.Replica: // ElastiCache disconnects a client that writes to a replica
 		f.RefusedWrites = err.Error()
 	case err != nil:

@@ -15,16 +15,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// probeScript does nothing, and probeDigest identifies it in EVALSHA.
-const probeScript = "return 0"
+// permissionScript does nothing, and probeDigest identifies it in EVALSHA.
+const permissionScript = "return 0"
 
-var probeDigest = redis.NewScript(probeScript).Hash()
+var probeDigest = redis.NewScript(permissionScript).Hash()
 
-// probePermissions tests the user's permissions by running commands on an
+// checkPermissions tests the user's permissions by running commands on an
 // unused key, and records rejections in f. It does not send the commands in
 // known. An allowed command changes no data and causes no error reply, which
 // would show in the server's statistics.
-func (c *redisConn) probePermissions(ctx context.Context, key string, known rejections, f *node.Facts) error {
+func (c *redisConn) checkPermissions(ctx context.Context, key string, known rejections, f *node.Facts) error {
 	trials := []struct {
 		command string
 		args    []any
@@ -36,7 +36,7 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 		{"exists", []any{"exists", key}},
 		{"pttl", []any{"pttl", key}},
 		{"pexpire", []any{"pexpire", key, 1}},
-		{"eval", []any{"eval", probeScript, 1, key}},
+		{"eval", []any{"eval", permissionScript, 1, key}},
 		{"evalsha", []any{"evalsha", probeDigest, 1, key}},
 		{"ping", []any{"ping"}},
 		{"client|id", []any{"client", "id"}},
@@ -79,17 +79,17 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 	return nil
 }
 
-// probeFair is like probePermissions, for what Config.Fair uses in addition. It leaves
+// checkFairPermissions is like checkPermissions, for what Config.Fair uses in addition. It leaves
 // the connection subscribed. go-redis is bypassed, because with RESP3 it would discard
 // the reply to SUBSCRIBE.
-func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
+func (c *redisConn) checkFairPermissions(known rejections, f *node.Facts) error {
 	channel := keyname.ChannelPrefix + rand.Text()
 	for _, t := range []struct {
 		args    []string
 		target  string
 		refused *bool
 	}{
-		{[]string{"eval", probeScript, "1", c.flagKey}, flagTarget, &f.RefusedFlag}, // needs read and write access
+		{[]string{"eval", permissionScript, "1", c.flagKey}, flagTarget, &f.RefusedFlag}, // needs read and write access
 		{[]string{"publish", channel, ""}, channelTarget, &f.RefusedChannel},
 		{[]string{"subscribe", channel}, channelTarget, &f.RefusedChannel},
 	} {
