@@ -65,7 +65,7 @@ func initMarkers(ctx context.Context, nodes []Node, cfg Config, plan initPlan, d
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	key, rules := cfg.markerKey(), cfg.votingRules()
-	voters := protocol.NewElectorate(nodeNames(nodes), rules, cfg.Clock.Now())
+	voters := protocol.NewVoters(nodeNames(nodes), rules, cfg.Clock.Now())
 	conns, peers, found := make([]Conn, len(nodes)), make([]Peer, len(nodes)), make([]node.Marker, len(nodes))
 	defer func() {
 		for _, conn := range conns {

@@ -42,7 +42,7 @@ func (r Rules) admitAll(answers []Answer) []error {
 	for i, a := range answers {
 		names[i] = a.Node
 	}
-	voters := protocol.NewElectorate(names, r.Rules, now)
+	voters := protocol.NewVoters(names, r.Rules, now)
 	for _, admitted := range []bool{true, false} {
 		for i, a := range answers {
 			if a.Facts == nil || a.Facts.Loading || (a.Met && !a.Barred) != admitted {

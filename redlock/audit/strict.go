@@ -13,7 +13,7 @@ var errNeedsMarker = errors.New("has no valid marker key, so Config.Strict quara
 
 // admitMarker applies the rules of Config.Strict to the marker of node i, as a new
 // client would. It returns an error if that client could not accept the marker.
-func admitMarker(voters *protocol.Electorate, i int, a Answer) error {
+func admitMarker(voters *protocol.Voters, i int, a Answer) error {
 	p := a.peer()
 	next, err := voters.PlanMarker(i, p, a.Marker)
 	switch {

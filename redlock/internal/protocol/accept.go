@@ -9,7 +9,7 @@ import (
 )
 
 // A markerReading is what a new connection has found on a node. The client's times are
-// relative to Electorate.born.
+// relative to Voters.born.
 type markerReading struct {
 	peer   node.Peer
 	marker marker
@@ -38,44 +38,44 @@ func (r markerReading) writtenAt() time.Time {
 // AcceptMarker records the marker that a new connection has found on node i, whose server
 // is p, and quarantines the node if it may have lost keys. It never shortens a quarantine.
 //
-// [Electorate.PlanMarker] must have accepted found, which was read between probe and now.
+// [Voters.PlanMarker] must have accepted found, which was read between probe and now.
 // replaced is the marker that the connection read first, before it wrote any. It only
 // helps to name the cause.
-func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, probe Probe, now clock.Instant) {
+func (v *Voters) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, probe Probe, now clock.Instant) {
 	m, _ := parseMarker(found.Value)
 	r := markerReading{
 		peer:      p,
 		marker:    m,
 		age:       markerAge(m.id, found.TTL),
-		wait:      max(e.need, m.wait),
+		wait:      max(v.need, m.wait),
 		sent:      probe.sent,
-		at:        now.Lower(e.born),
-		received:  now.Steady(e.born),
+		at:        now.Lower(v.born),
+		received:  now.Steady(v.born),
 		clockLead: p.Time.Sub(now.Wall()),
 	}
 
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	n := &e.nodes[i]
-	n.otherMaxTTL = e.rules.OtherMaxTTL(found)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	n := &v.nodes[i]
+	n.otherMaxTTL = v.rules.OtherMaxTTL(found)
 	switch n.marker.id {
 	case 0:
-		e.acceptFirstMarker(n, r, replaced)
+		v.acceptFirstMarker(n, r, replaced)
 	case m.id:
-		e.acceptSameMarker(n, r)
+		v.acceptSameMarker(n, r)
 	default:
-		e.acceptChangedMarker(n, r)
+		v.acceptChangedMarker(n, r)
 	}
 	n.marker.confirm(r.received)
 }
 
 // newWatch returns a markerWatch whose only reading is r.
-func (e *Electorate) newWatch(r markerReading) markerWatch {
+func (v *Voters) newWatch(r markerReading) markerWatch {
 	return markerWatch{
 		id:       r.marker.id,
 		run:      r.peer.RunID,
 		age:      r.age,
-		base:     r.age - e.rules.fastest(r.sent),
+		base:     r.age - v.rules.fastest(r.sent),
 		lastSent: r.sent,
 		written:  r.writtenAt(),
 	}
@@ -84,8 +84,8 @@ func (e *Electorate) newWatch(r markerReading) markerWatch {
 // acceptFirstMarker handles the client's first contact with n. The quarantine runs from
 // the writing of the marker, so it may be over already. If the node's clock is ahead, it
 // runs from now instead. e.mu must be held.
-func (e *Electorate) acceptFirstMarker(n *member, r markerReading, replaced node.Marker) {
-	n.marker = e.newWatch(r)
+func (v *Voters) acceptFirstMarker(n *member, r markerReading, replaced node.Marker) {
+	n.marker = v.newWatch(r)
 	p := r.peer
 	if !p.Time.IsZero() && r.clockLead > firstClockTolerance {
 		// The node's clock may have jumped just now, which expires locks and ages the marker.
@@ -118,21 +118,21 @@ func (e *Electorate) acceptFirstMarker(n *member, r markerReading, replaced node
 // acceptSameMarker handles a node that has the marker that the client already knows. It
 // starts a full quarantine if the marker was missing in between, or has aged too fast.
 // e.mu must be held.
-func (e *Electorate) acceptSameMarker(n *member, r markerReading) {
+func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 	w := &n.marker
 	if w.failed == errMarkerMissing {
 		// The marker has come back, but the locks may not have.
 		n.quarantine(r.at+r.wait, r.at, node.CauseDataLoss, "lost its data")
-		*w = e.newWatch(r)
+		*w = v.newWatch(r)
 		return
 	}
 	jumped := w.jumped
 	if !jumped {
-		jumped = w.record(e.rules, r.age, r.sent, r.received)
+		jumped = w.record(v.rules, r.age, r.sent, r.received)
 	}
 	if jumped {
 		n.quarantine(r.at+r.wait, r.at, node.CauseClockJump, "had its clock jump ahead")
-		*w = e.newWatch(r)
+		*w = v.newWatch(r)
 		return
 	}
 	// Keep w.base, so that small steps of the clock add up across connections.
@@ -145,16 +145,16 @@ func (e *Electorate) acceptSameMarker(n *member, r markerReading) {
 // acceptChangedMarker handles a node whose marker was replaced since the client last saw
 // it. The quarantine runs from the writing of the new marker if canCountAge allows that,
 // and otherwise from now. e.mu must be held.
-func (e *Electorate) acceptChangedMarker(n *member, r markerReading) {
+func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 	var elapsed time.Duration // how much of the quarantine has passed
-	if e.canCountAge(&n.marker, r) {
+	if v.canCountAge(&n.marker, r) {
 		elapsed = max(0, r.age)
 	}
 	suspended := r.received - r.at
-	until := e.rules.quarantineEnd(r.at, r.wait-elapsed, suspended)
+	until := v.rules.quarantineEnd(r.at, r.wait-elapsed, suspended)
 	cause, what, ago := n.marker.explainChange(r, elapsed)
 	n.quarantine(until, r.at-ago, cause, what)
-	n.marker = e.newWatch(r)
+	n.marker = v.newWatch(r)
 }
 
 // canCountAge reports whether the age of the new marker in r counts toward the quarantine,
@@ -164,10 +164,10 @@ func (e *Electorate) acceptChangedMarker(n *member, r markerReading) {
 // The age counts only if the new marker was written after the old one was last seen, and
 // nothing suggests a later fault or a wrong clock. False is always safe. PROOFS.md in
 // package fencemodel has the argument.
-func (e *Electorate) canCountAge(old *markerWatch, r markerReading) bool {
+func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 	// The writer must have allowed for this client's leases. If it did not, PlanMarker
 	// replaces the marker.
-	if r.marker.wait < e.need {
+	if r.marker.wait < v.need {
 		return false
 	}
 
@@ -180,7 +180,7 @@ func (e *Electorate) canCountAge(old *markerWatch, r markerReading) bool {
 
 	// The marker may predate the last reading, like that of an old master that has returned.
 	// Check both clocks: setting the node's clock back makes an old marker look young.
-	newerByClientClock := e.rules.fastest(r.age) < r.sent-old.confirmedAt
+	newerByClientClock := v.rules.fastest(r.age) < r.sent-old.confirmedAt
 	newerByNodeClock := r.writtenAt().After(old.confirmedByNodeClock())
 	if !newerByClientClock || !newerByNodeClock {
 		return false
@@ -188,7 +188,7 @@ func (e *Electorate) canCountAge(old *markerWatch, r markerReading) bool {
 
 	// If the old marker would now show a jump of the clock, that may have aged the new one too.
 	oldAge := r.peer.Time.Sub(old.written)
-	maxOldAge := old.confirmedBase + e.rules.fastest(r.received) + clockTolerance
+	maxOldAge := old.confirmedBase + v.rules.fastest(r.received) + clockTolerance
 	if oldAge > maxOldAge {
 		return false
 	}

@@ -29,7 +29,7 @@ var (
 //   - an extend, swap or release that finds no key on a node that may have lost
 //     it in a restart, or that a node denies after a failover
 //
-// For the last case, quarantined must come from [Electorate.Forgotten].
+// For the last case, quarantined must come from [Voters.Forgotten].
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
 	case granted && quarantined != nil && givesLease(op.Kind):

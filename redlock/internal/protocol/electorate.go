@@ -2,12 +2,12 @@
 // a reply is counted, which fencing token a lease gets, and how long it is
 // valid.
 //
-// It consists of pure functions and [Electorate], which tracks the identity of
+// It consists of pure functions and [Voters], which tracks the identity of
 // each node. It performs no I/O, never waits, starts no goroutines and does not
 // depend on Redis. The model checker in package fencemodel calls the same
 // functions.
 //
-// No other mutex is acquired while an Electorate's mutex is held.
+// No other mutex is acquired while an Voters's mutex is held.
 package protocol
 
 import (
@@ -82,10 +82,10 @@ func (r Rules) Quarantine() time.Duration {
 	return need
 }
 
-// An Electorate tracks which of a Locker's nodes may vote, and from when. It
+// An Voters tracks which of a Locker's nodes may vote, and from when. It
 // uses a lower bound on elapsed time, so a clock step or a suspend cannot
 // shorten a quarantine. It is safe for concurrent use.
-type Electorate struct {
+type Voters struct {
 	rules Rules
 	need  time.Duration // how long a quarantine lasts
 	names []string
@@ -96,7 +96,7 @@ type Electorate struct {
 }
 
 // A member is the voting state of one node. Its times are relative to
-// Electorate.born.
+// Voters.born.
 type member struct {
 	barred bool          // not an independent master when last identified
 	server string        // run_id that this node votes for; empty if unknown or rejected
@@ -125,47 +125,47 @@ func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCau
 	}
 }
 
-// NewElectorate returns an Electorate for the named nodes, none of which has
+// NewVoters returns an Voters for the named nodes, none of which has
 // been contacted yet.
-func NewElectorate(names []string, r Rules, now clock.Instant) *Electorate {
-	return &Electorate{rules: r, need: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
+func NewVoters(names []string, r Rules, now clock.Instant) *Voters {
+	return &Voters{rules: r, need: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
 }
 
 // Admit records that a new connection to node i has reached p, and starts a
 // quarantine if needed. It returns a [*BarredError] if p is not eligible to
 // vote. With Rules.Strict, the node's grants must not be counted before
-// [Electorate.AcceptMarker] has been called for the same connection.
-func (e *Electorate) Admit(i int, p node.Peer, now clock.Instant) error {
-	return e.admit(i, p, now.Lower(e.born))
+// [Voters.AcceptMarker] has been called for the same connection.
+func (v *Voters) Admit(i int, p node.Peer, now clock.Instant) error {
+	return v.admit(i, p, now.Lower(v.born))
 }
 
-func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	n := &e.nodes[i]
+func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	n := &v.nodes[i]
 	n.server = "" // clear it even if p is rejected, so that two nodes can swap servers
-	if err := e.rules.checkVoter(p); err != nil {
-		evicts := e.rules.Strict && p.Eviction != ""
+	if err := v.rules.checkVoter(p); err != nil {
+		evicts := v.rules.Strict && p.Eviction != ""
 		if p.Replica || p.ClusterNodes > 1 || evicts {
 			n.barred = true
 		}
 		return err
 	}
-	if e.rules.BestEffort {
+	if v.rules.BestEffort {
 		n.barred = false // so that endBar starts no quarantine
 	}
 	if p.RunID == "" { // allowed by Rules.Anonymous or Rules.BestEffort; restarts cannot be detected
-		n.endBar(at, e.need)
+		n.endBar(at, v.need)
 		return nil
 	}
-	for j := range e.nodes {
-		if e.nodes[j].server == p.RunID && e.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
+	for j := range v.nodes {
+		if v.nodes[j].server == p.RunID && v.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
 			n.barred = true
-			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes" + e.rules.sameServerAdvice()}
+			return &BarredError{SameServer, v.names[j], "it is the same server as " + v.names[j] + ", which already votes" + v.rules.sameServerAdvice()}
 		}
 	}
 	n.server, n.slot = p.RunID, p.Slot
-	n.quarantineIfChanged(p, at, e.need, e.rules)
+	n.quarantineIfChanged(p, at, v.need, v.rules)
 	n.run = p.RunID
 	n.data = p.ReplicationID
 	n.proxied = p.Proxied
@@ -242,79 +242,79 @@ func (n *member) quarantineOnFirstContact(p node.Peer, at, need time.Duration, r
 // nil if its grants count in that round. The start matters because the round
 // reads its proposed fencing token from the clock at that time. The proposal is
 // certain to exceed all lost counters only if the quarantine was already over.
-func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.QuarantineError {
-	e.mu.Lock()
-	neverQuarantined := e.nodes[i].until <= 0 // since the Electorate was created; the common case
-	e.mu.Unlock()
+func (v *Voters) Quarantined(i int, began, now clock.Instant) *node.QuarantineError {
+	v.mu.Lock()
+	neverQuarantined := v.nodes[i].until <= 0 // since the Voters was created; the common case
+	v.mu.Unlock()
 	if neverQuarantined {
 		return nil
 	}
-	return e.quarantined(i, began.Lower(e.born), now.Lower(e.born))
+	return v.quarantined(i, began.Lower(v.born), now.Lower(v.born))
 }
 
-// Forgotten is like [Electorate.Quarantined], but reports only quarantines that
+// Forgotten is like [Voters.Quarantined], but reports only quarantines that
 // every client observes: those caused by a restart that no proxy can hide, when
 // neither Rules.Durable nor Rules.Anonymous is set. A missing key on such a node
 // does not show that the lease is lost.
 //
 // It also reports a failover, which all clients must detect with Rules.Strict, as
 // long as the other nodes can form a quorum and so save the lease.
-func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
-	e.mu.Lock()
-	restarted := e.nodes[i].cause == node.CauseRestart && !e.nodes[i].proxied
-	failedOver := e.nodes[i].cause == node.CauseFailover && e.hasQuorumAt(began.Lower(e.born))
-	e.mu.Unlock()
-	allSeeRestart := restarted && !e.rules.Durable && !e.rules.Anonymous
+func (v *Voters) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
+	v.mu.Lock()
+	restarted := v.nodes[i].cause == node.CauseRestart && !v.nodes[i].proxied
+	failedOver := v.nodes[i].cause == node.CauseFailover && v.hasQuorumAt(began.Lower(v.born))
+	v.mu.Unlock()
+	allSeeRestart := restarted && !v.rules.Durable && !v.rules.Anonymous
 	if !failedOver && !allSeeRestart {
 		return nil
 	}
-	return e.Quarantined(i, began, now)
+	return v.Quarantined(i, began, now)
 }
 
 // hasQuorumAt reports whether a majority is out of quarantine at the given time. e.mu
 // must be held.
-func (e *Electorate) hasQuorumAt(at time.Duration) bool {
+func (v *Voters) hasQuorumAt(at time.Duration) bool {
 	voters := 0
-	for i := range e.nodes {
-		if e.nodes[i].until <= at {
+	for i := range v.nodes {
+		if v.nodes[i].until <= at {
 			voters++
 		}
 	}
-	return voters >= quorum.Majority(len(e.nodes))
+	return voters >= quorum.Majority(len(v.nodes))
 }
 
-func (e *Electorate) quarantined(i int, began, at time.Duration) *node.QuarantineError {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	n := &e.nodes[i]
+func (v *Voters) quarantined(i int, began, at time.Duration) *node.QuarantineError {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	n := &v.nodes[i]
 	if began >= n.until {
 		return nil
 	}
 	return &node.QuarantineError{
 		For:    max(n.until-at, time.Millisecond),
 		Why:    fmt.Sprintf("%s %v ago", n.what, node.Rounded(at-n.since)),
-		MaxTTL: e.rules.MaxTTL,
+		MaxTTL: v.rules.MaxTTL,
 		Cause:  n.cause,
-		Advice: e.rules.adviceFor(n),
+		Advice: v.rules.adviceFor(n),
 	}
 }
 
 // NewQuarantine returns node i's quarantine if it is running and NewQuarantine has
 // not returned it before. Otherwise it returns nil.
-func (e *Electorate) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
-	e.mu.Lock()
-	unreported := e.nodes[i].unreported
-	e.nodes[i].unreported = false
-	e.mu.Unlock()
+func (v *Voters) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
+	v.mu.Lock()
+	unreported := v.nodes[i].unreported
+	v.nodes[i].unreported = false
+	v.mu.Unlock()
 	if !unreported {
 		return nil
 	}
-	return e.Quarantined(i, now, now)
+	return v.Quarantined(i, now, now)
 }
 
 // Met returns the run_id with which node i was last admitted, or "" if unknown.
-func (e *Electorate) Met(i int) string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.nodes[i].run
+func (v *Voters) Met(i int) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.nodes[i].run
 }

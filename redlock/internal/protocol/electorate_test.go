@@ -38,8 +38,8 @@ func TestQuarantineIsLongEnough(t *testing.T) {
 	}
 }
 
-// one returns an Electorate with a single node.
-func one(r Rules) *Electorate { return NewElectorate([]string{"n"}, r, clock.Instant{}) }
+// one returns an Voters with a single node.
+func one(r Rules) *Voters { return NewVoters([]string{"n"}, r, clock.Instant{}) }
 
 // master returns the Peer of a standalone master.
 func master(run, data string, uptime time.Duration) node.Peer {
@@ -48,7 +48,7 @@ func master(run, data string, uptime time.Duration) node.Peer {
 
 const month = 30 * 24 * time.Hour
 
-// Times are relative to the creation of the Electorate. A quarantine lasts 12
+// Times are relative to the creation of the Voters. A quarantine lasts 12
 // s.
 func TestQuarantineEndTime(t *testing.T) {
 	type meeting struct {
@@ -262,16 +262,16 @@ func TestServerProcessHasOneVote(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			names := []string{"n0", "n1", "n2"}
-			e := NewElectorate(names, Rules{MaxTTL: time.Second}, clock.Instant{})
+			v := NewVoters(names, Rules{MaxTTL: time.Second}, clock.Instant{})
 			for i, c := range claims {
-				err := e.admit(c.node, master(c.run, "", month), 0)
+				err := v.admit(c.node, master(c.run, "", month), 0)
 				if c.want == c.node && err != nil || c.want != c.node && (err == nil || !strings.Contains(err.Error(), names[c.want])) {
 					t.Errorf("claim %d, node %d as %s: %v, want node %d", i+1, c.node, c.run, err, c.want)
 				}
 				seen := map[string]bool{}
-				for _, n := range e.nodes {
+				for _, n := range v.nodes {
 					if n.server != "" && seen[n.server] {
-						t.Fatalf("after claim %d two nodes are %s: %+v", i+1, n.server, e.nodes)
+						t.Fatalf("after claim %d two nodes are %s: %+v", i+1, n.server, v.nodes)
 					}
 					seen[n.server] = true
 				}
@@ -283,26 +283,26 @@ func TestServerProcessHasOneVote(t *testing.T) {
 // When an address starts to point to a replica, another address can claim its
 // previous server.
 func TestBarredNodeReleasesServerClaim(t *testing.T) {
-	e := NewElectorate([]string{"x", "y"}, Rules{MaxTTL: time.Second}, clock.Instant{})
-	if err := e.admit(0, master("a", "", month), 0); err != nil {
+	v := NewVoters([]string{"x", "y"}, Rules{MaxTTL: time.Second}, clock.Instant{})
+	if err := v.admit(0, master("a", "", month), 0); err != nil {
 		t.Fatal(err)
 	}
 	replica := master("b", "", month)
 	replica.Replica = true
-	if err := e.admit(0, replica, 0); err == nil {
+	if err := v.admit(0, replica, 0); err == nil {
 		t.Fatal("a replica was admitted")
 	}
-	if err := e.admit(1, master("a", "", month), 0); err != nil {
+	if err := v.admit(1, master("a", "", month), 0); err != nil {
 		t.Errorf("admitting the server's other address: got %v, want nil", err)
 	}
 }
 
 func TestUnidentifiedNodeIsQuarantinedAfterBeingAReplica(t *testing.T) {
-	e := one(Rules{MaxTTL: time.Second, Anonymous: true})
-	if e.admit(0, node.Peer{Replica: true}, 0) == nil || e.admit(0, node.Peer{}, time.Hour) != nil {
+	v := one(Rules{MaxTTL: time.Second, Anonymous: true})
+	if v.admit(0, node.Peer{Replica: true}, 0) == nil || v.admit(0, node.Peer{}, time.Hour) != nil {
 		t.Fatal("want the replica barred and the master admitted")
 	}
-	if q := e.quarantined(0, time.Hour, time.Hour); q == nil || q.Cause != node.CauseNewVoter {
+	if q := v.quarantined(0, time.Hour, time.Hour); q == nil || q.Cause != node.CauseNewVoter {
 		t.Errorf("got %v, want a quarantine for a new voter", q)
 	}
 }
@@ -310,11 +310,11 @@ func TestUnidentifiedNodeIsQuarantinedAfterBeingAReplica(t *testing.T) {
 // A client that starts later may see an uptime of years, and count the node at once.
 func TestMissingKeyCountsAfterRestartBehindProxy(t *testing.T) {
 	for _, proxied := range []bool{false, true} {
-		e := one(Rules{MaxTTL: time.Second})
+		v := one(Rules{MaxTTL: time.Second})
 		for _, run := range []string{"a", "b"} {
-			e.admit(0, node.Peer{RunID: run, Uptime: time.Hour, Proxied: proxied}, 0)
+			v.admit(0, node.Peer{RunID: run, Uptime: time.Hour, Proxied: proxied}, 0)
 		}
-		if q := e.Forgotten(0, e.born, e.born); (q == nil) != proxied {
+		if q := v.Forgotten(0, v.born, v.born); (q == nil) != proxied {
 			t.Errorf("proxied %v: got %v", proxied, q)
 		}
 	}

@@ -134,18 +134,18 @@ func (r Rules) vouchesFor(m marker, ttl int64, p node.Peer) bool {
 // PlanMarker returns the marker that must replace found on node i, whose server is
 // p, or the zero Marker if found is acceptable. It returns a [*BarredError] if this
 // client must not use the node.
-func (e *Electorate) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker, error) {
-	nodes := len(e.nodes)
+func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker, error) {
+	nodes := len(v.nodes)
 	m, err := readMarker(found, nodes)
-	known := e.MarkerID(i)
+	known := v.MarkerID(i)
 	switch {
 	case err != nil:
 		return node.Marker{}, err
-	case !e.rules.vouchesFor(m, found.TTL, p):
-		return newMarker(p, e.need, nodes), nil
-	case known != 0 && known != m.id && e.need > m.wait:
+	case !v.rules.vouchesFor(m, found.TTL, p):
+		return newMarker(p, v.need, nodes), nil
+	case known != 0 && known != m.id && v.need > m.wait:
 		// This client may hold a longer lease than the marker's writer knew of.
-		return newMarker(p, e.need, nodes), nil
+		return newMarker(p, v.need, nodes), nil
 	case nodes%2 == 0 && m.nodes != nodes:
 		// Every change by one node passes through an even count, which is compatible
 		// with the odd counts on both sides.

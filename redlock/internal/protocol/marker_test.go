@@ -21,8 +21,8 @@ func storedMarker(id int64, age time.Duration, fields string) node.Marker {
 	return node.Marker{Value: fmt.Sprint("1 ", id, " ", fields), TTL: id - age.Milliseconds()}
 }
 
-func strictElectorate(r Rules, nodes int, now clock.Instant) *Electorate {
-	return NewElectorate(make([]string, nodes), r, now)
+func strictElectorate(r Rules, nodes int, now clock.Instant) *Voters {
+	return NewVoters(make([]string, nodes), r, now)
 }
 
 // describePlan returns the fields of a planned marker after its ID.
@@ -80,9 +80,9 @@ func TestPlanMarker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := strictRules
 			r.Durable = test.durable
-			e := strictElectorate(r, 3, clock.Instant{})
-			e.nodes[0].marker.id = test.known
-			next, err := e.PlanMarker(0, test.peer, test.found)
+			v := strictElectorate(r, 3, clock.Instant{})
+			v.nodes[0].marker.id = test.known
+			next, err := v.PlanMarker(0, test.peer, test.found)
 			if got := describePlan(t, next, err); got != test.want {
 				t.Errorf("got %q, want %q", got, test.want)
 			}

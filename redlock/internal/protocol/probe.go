@@ -35,7 +35,7 @@ var (
 )
 
 // A markerWatch is a client's record of one node's marker, across connections. Ages are
-// by the node's clock. The client's times are relative to Electorate.born, and include
+// by the node's clock. The client's times are relative to Voters.born, and include
 // suspends.
 type markerWatch struct {
 	id  int64         // zero before the first marker
@@ -76,10 +76,10 @@ type Probe struct {
 
 // BeginProbe returns the Probe for a reading of node i's marker that is about to
 // be sent.
-func (e *Electorate) BeginProbe(i int, now clock.Instant) Probe {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return Probe{sent: now.Steady(e.born), age: e.nodes[i].marker.age}
+func (v *Voters) BeginProbe(i int, now clock.Instant) Probe {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return Probe{sent: now.Steady(v.born), age: v.nodes[i].marker.age}
 }
 
 // fastest returns the most that a node's clock may advance in d on the client's.
@@ -97,12 +97,12 @@ func (w *markerWatch) record(r Rules, age, sent, received time.Duration) (jumped
 }
 
 // CheckProbe returns nil if ttl, the result of probe, shows that node i still has
-// the marker that [Electorate.AcceptMarker] last accepted. Otherwise the grants of
+// the marker that [Voters.AcceptMarker] last accepted. Otherwise the grants of
 // the batch must not count, and the connection must end.
-func (e *Electorate) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	w := &e.nodes[i].marker
+func (v *Voters) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	w := &v.nodes[i].marker
 	if w.failed != nil {
 		return w.failed
 	}
@@ -113,12 +113,12 @@ func (e *Electorate) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant
 	case age < probe.age-clockTolerance:
 		w.failed = errMarkerChanged
 		// If the clock was set back, it may be corrected before the next reading.
-		w.record(e.rules, age, probe.sent, now.Steady(e.born))
-	case w.record(e.rules, age, probe.sent, now.Steady(e.born)):
+		w.record(v.rules, age, probe.sent, now.Steady(v.born))
+	case w.record(v.rules, age, probe.sent, now.Steady(v.born)):
 		w.failed, w.jumped = errMarkerChanged, true
 	default:
 		w.age = max(w.age, age)
-		w.confirm(now.Steady(e.born))
+		w.confirm(now.Steady(v.born))
 		return nil
 	}
 	w.failedTTL = ttl
@@ -154,8 +154,8 @@ func Revoke(batch []*node.Op, err error) {
 }
 
 // MarkerID returns the ID of the last marker accepted for node i, or zero.
-func (e *Electorate) MarkerID(i int) int64 {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.nodes[i].marker.id
+func (v *Voters) MarkerID(i int) int64 {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.nodes[i].marker.id
 }

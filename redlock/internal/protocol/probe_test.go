@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A watched is one node and a client's Electorate for it, on a manual clock.
+// A watched is one node and a client's Voters for it, on a manual clock.
 type watched struct {
-	*Electorate
+	*Voters
 	clock *clock.Skewed
 	real  time.Time
 	peer  node.Peer
@@ -26,7 +26,7 @@ type watched struct {
 func newWatched() *watched {
 	w := &watched{peer: node.Peer{RunID: "a", Uptime: time.Hour}, id: testID, wait: " - 12000 1", age: time.Hour}
 	w.clock = clock.NewSkewedOn(func() time.Time { return w.real }, 1)
-	w.Electorate = strictElectorate(strictRules, 1, w.clock.Now())
+	w.Voters = strictElectorate(strictRules, 1, w.clock.Now())
 	return w
 }
 

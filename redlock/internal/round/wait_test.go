@@ -19,7 +19,7 @@ import (
 // idleNodes returns a set whose lanes do not run, so that the test delivers the replies.
 func idleNodes(t *testing.T, count int) *Nodes {
 	c, nodes := clock.System{}, make([]node.Node, count)
-	voters := protocol.NewElectorate(make([]string, count), protocol.Rules{Durable: true}, c.Now())
+	voters := protocol.NewVoters(make([]string, count), protocol.Rules{Durable: true}, c.Now())
 	n := NewNodes(nodes, Config{Clock: c, Voters: voters, Lane: func(int) lane.Config { return lane.Config{Clock: c} }})
 	stop := make(chan struct{})
 	var timeouts sync.WaitGroup
