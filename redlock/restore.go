@@ -31,7 +31,7 @@ type extension struct {
 	deniedSignal chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
 
 	// Lease.mu guards the fields below.
-	found    [maxNodes]protocol.Finding
+	found    [maxNodes]protocol.KeyStatus
 	holders  [maxNodes]Token // what the node has instead of the lease's token
 	complete bool            // found includes all replies that came before the round finished
 	repeated bool            // the round has been repeated, or is itself a repeat
@@ -75,7 +75,7 @@ func (e *extension) restoreMissingKeys() {
 }
 
 // classifyReply returns what node i's reply says about the key.
-func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
+func (e *extension) classifyReply(i int, reply Reply) protocol.KeyStatus {
 	l := e.lease
 	_, quarantined := reply.Err.(*QuarantineError)
 	switch {

@@ -29,7 +29,7 @@ type Renewal struct {
 // RenewalRules are the parts of a [Renewal] that flawed variants replace.
 type RenewalRules struct {
 	// MayRestore decides where to restore the key, like [protocol.Placement.MayRestore].
-	MayRestore func(p *protocol.Placement, extension int, found []protocol.Finding, votes quorum.Tally, i int) bool
+	MayRestore func(p *protocol.Placement, extension int, found []protocol.KeyStatus, votes quorum.Tally, i int) bool
 	// Restore handles a restore on a node, like [Node.Acquire].
 	Restore func(n Node, t Token, fence Counter) (Node, Counter)
 
@@ -66,7 +66,7 @@ type site struct {
 	extended, anchored, restored, vanished uint8 // see protocol.Presence
 
 	executed  uint8 // the latest extension that the node has executed or skipped
-	found     [maxExtensions + 1]protocol.Finding
+	found     [maxExtensions + 1]protocol.KeyStatus
 	unsettled uint8   // bit set of extensions that started while a restore was outstanding
 	restoring bool    // a restore is outstanding
 	confirmed bool    // see lane.Lane.HasConfirmed

@@ -44,7 +44,7 @@ func TestShippedRenewalHasNoViolation(t *testing.T) {
 // refused and has at least the given number of grants.
 func restoresWith(grants int) func(*RenewalRules) {
 	return func(r *RenewalRules) {
-		r.MayRestore = func(p *protocol.Placement, extension int, found []protocol.Finding, votes quorum.Tally, i int) bool {
+		r.MayRestore = func(p *protocol.Placement, extension int, found []protocol.KeyStatus, votes quorum.Tally, i int) bool {
 			lacks := found[i] == protocol.Missing || found[i] == protocol.Vanished
 			return lacks && p.Nodes[i].Restored < extension && votes.Granted >= grants && quorum.Decide(votes) != quorum.Refused
 		}

@@ -193,8 +193,8 @@ func (m *Renewal) expire(s renewalState, yield yielder) {
 }
 
 // findings returns the replies to extension e, and their tally.
-func (m *Renewal) findings(s *renewalState, e uint8) (found []protocol.Finding, votes quorum.Tally) {
-	found = make([]protocol.Finding, m.Nodes)
+func (m *Renewal) findings(s *renewalState, e uint8) (found []protocol.KeyStatus, votes quorum.Tally) {
+	found = make([]protocol.KeyStatus, m.Nodes)
 	for n := range found {
 		found[n] = s.at[n].found[e]
 		switch found[n] {

@@ -6,12 +6,12 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// A Finding is what one node's reply to an extension says about the lease's key.
-type Finding uint8
+// A KeyStatus is what one node's reply to an extension says about the lease's key.
+type KeyStatus uint8
 
 const (
 	// Silent means that there is no reply, or none that counts.
-	Silent Finding = iota
+	Silent KeyStatus = iota
 	// Kept means that the node extended the key, and that no request to set the
 	// key was outstanding when the extension started.
 	Kept
@@ -26,7 +26,7 @@ const (
 	Vanished
 )
 
-func (f Finding) isGrant() bool { return f == Kept || f == Gained }
+func (f KeyStatus) isGrant() bool { return f == Kept || f == Gained }
 
 // A Placement records what a lease knows about its key on each node, and decides
 // where the key may be restored. Extensions are numbered from 1, and the acquire
@@ -60,9 +60,9 @@ func (p *Placement) Begin() int {
 	return p.Latest
 }
 
-// Record updates p with what an extension has found so far, one Finding per node.
+// Record updates p with what an extension has found so far, one KeyStatus per node.
 // Call it again as more replies arrive.
-func (p *Placement) Record(extension int, found []Finding) {
+func (p *Placement) Record(extension int, found []KeyStatus) {
 	kept := 0
 	for i, f := range found {
 		n := &p.Nodes[i]
@@ -96,7 +96,7 @@ func (p *Placement) Record(extension int, found []Finding) {
 
 // MayRestore reports whether a lease that is still valid may set its key again on
 // node i. found must have been passed to Record, and votes is the extension's tally.
-func (p *Placement) MayRestore(extension int, found []Finding, votes quorum.Tally, i int) bool {
+func (p *Placement) MayRestore(extension int, found []KeyStatus, votes quorum.Tally, i int) bool {
 	switch {
 	case found[i] != Missing && found[i] != Vanished, p.Nodes[i].Restored >= extension:
 		return false
@@ -120,7 +120,7 @@ func (p *Placement) MayRepeat(extension, i int) bool {
 
 // isConfirmed reports whether some node has extended a key that it has had since the
 // anchor. Otherwise the key may have been deleted on all nodes.
-func (p *Placement) isConfirmed(found []Finding) bool {
+func (p *Placement) isConfirmed(found []KeyStatus) bool {
 	for i, f := range found {
 		if n := p.Nodes[i]; f.isGrant() && n.Anchored == p.Anchor && (n.Restored == 0 || n.Restored < p.Anchor) {
 			return true
@@ -131,7 +131,7 @@ func (p *Placement) isConfirmed(found []Finding) bool {
 
 // IsInconclusive reports whether a quorum has extended the key, but not in a way
 // that allows a vanished key to be restored. Another extension can decide that.
-func (p *Placement) IsInconclusive(extension int, found []Finding) bool {
+func (p *Placement) IsInconclusive(extension int, found []KeyStatus) bool {
 	extended := 0
 	for _, f := range found {
 		if f.isGrant() {

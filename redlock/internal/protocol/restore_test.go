@@ -8,7 +8,7 @@ import (
 )
 
 func TestPlacementRestores(t *testing.T) {
-	findings := map[rune]Finding{'-': Silent, 'K': Kept, 'G': Gained, 'M': Missing, 'V': Vanished}
+	findings := map[rune]KeyStatus{'-': Silent, 'K': Kept, 'G': Gained, 'M': Missing, 'V': Vanished}
 	for name, test := range map[string]struct {
 		extensions string // the findings of each extension, one letter per node
 		want       string // the nodes that the last one restores
@@ -33,7 +33,7 @@ func TestPlacementRestores(t *testing.T) {
 		p := Placement{Nodes: make([]Presence, len(test.want))}
 		var got []byte
 		for _, letters := range extensions {
-			var found []Finding
+			var found []KeyStatus
 			var votes quorum.Tally
 			for _, letter := range letters {
 				found = append(found, findings[letter])
@@ -84,8 +84,8 @@ func TestPlacementRepeatsRestoreOnlyUntilNextExtension(t *testing.T) {
 func TestPlacementKeepsKeyDeletedBetweenReorderedExtensions(t *testing.T) {
 	p := Placement{Nodes: make([]Presence, 3)}
 	first, second := p.Begin(), p.Begin()
-	p.Record(second, []Finding{Kept, Kept, Silent})
-	found := []Finding{Kept, Vanished, Silent}
+	p.Record(second, []KeyStatus{Kept, Kept, Silent})
+	found := []KeyStatus{Kept, Vanished, Silent}
 	p.Record(first, found)
 	if p.MayRestore(first, found, quorum.Tally{Granted: 1, Denied: 1, Unknown: 1}, 1) {
 		t.Error("a deleted key was restored on a node of the anchor")
