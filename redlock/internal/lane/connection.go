@@ -117,7 +117,7 @@ func (l *Lane) connectAndWatch(ctx context.Context) (conn node.Conn, frozen bool
 // admit runs the hooks for a new connection and returns the connection to use.
 func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
 	if err := l.Admit(conn.Peer(), l.Clock.Now()); err != nil {
-		return nil, Reject(err)
+		return nil, Bar(err)
 	}
 	if l.Verify == nil {
 		return conn, nil
@@ -165,17 +165,17 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	return l.serve(ctx, conn, timer)
 }
 
-// Reject marks an error of Config.Verify as meaning that the node is not eligible
+// Bar marks an error of Config.Verify as meaning that the node is not eligible
 // to vote, like the errors of Config.Admit.
-func Reject(err error) error { return notAdmitted{err} }
+func Bar(err error) error { return barredError{err} }
 
-// notAdmitted wraps the reason why a node is not eligible to vote.
-type notAdmitted struct{ error }
+// barredError wraps the reason why a node is not eligible to vote.
+type barredError struct{ error }
 
-func (e notAdmitted) Unwrap() error { return e.error }
+func (e barredError) Unwrap() error { return e.error }
 
 // isBarred reports whether err means that the node is reachable but not eligible to vote.
-func isBarred(err error) bool { return errors.As(err, new(notAdmitted)) }
+func isBarred(err error) bool { return errors.As(err, new(barredError)) }
 
 // killPrevious kills the previous connection on the server, so that its unread
 // commands cannot run later. The result says whether they still can. When a
