@@ -25,7 +25,7 @@ func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.
 	l := a.l
 	r := &recordReading{locker: l, key: key}
 	r.store = recordstore.Store{Nodes: l.nodes, Clock: l.clock, Timeout: l.nodeTimeout, Key: l.prefixedKey(key) + suffix}
-	return r, r.requireQuorum(ctx, "read job record", func(ctx context.Context) (votes []round.Vote) {
+	return r, r.requireQuorum(ctx, "read job record", func(ctx context.Context) (votes []round.Result) {
 		r.snapshot, votes = r.store.Read(ctx)
 		return votes
 	})
@@ -46,7 +46,7 @@ func (r *recordReading) Repair(ctx context.Context) {
 func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) error {
 	next = r.snapshot.Copies.Next(next)
 	next.Name = r.locker.cfg.Name
-	return r.requireQuorum(ctx, "write job record", func(ctx context.Context) []round.Vote {
+	return r.requireQuorum(ctx, "write job record", func(ctx context.Context) []round.Result {
 		return r.store.Write(ctx, r.snapshot, slices.Repeat(jobrecord.Copies{next}, r.locker.nodes.Len()))
 	})
 }
@@ -54,10 +54,10 @@ func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) erro
 // requireQuorum calls request, and returns an error unless a majority grants it. It also
 // fails if the call is interrupted, because a node that was not awaited may have the only copy.
 // For that reason, a wait limit ends the call only if no majority has replied.
-func (r *recordReading) requireQuorum(ctx context.Context, op string, request func(context.Context) []round.Vote) error {
+func (r *recordReading) requireQuorum(ctx context.Context, op string, request func(context.Context) []round.Result) error {
 	l := r.locker
 	begun := l.clock.Now()
-	var cast []round.Vote
+	var cast []round.Result
 	err := l.awaitSignal(ctx, l.ready) // outcomeError reports an interruption
 	if err == nil && l.beginCall() {
 		defer l.endCall()

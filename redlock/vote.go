@@ -53,7 +53,7 @@ func (v Vote) String() string {
 }
 
 // exportVotes returns the votes of a round as callers see them, or nil if there are none.
-func (l *Locker) exportVotes(cast []round.Vote) []Vote {
+func (l *Locker) exportVotes(cast []round.Result) []Vote {
 	if cast == nil {
 		return nil
 	}
@@ -74,12 +74,12 @@ func (l *Locker) exportVotes(cast []round.Vote) []Vote {
 
 // uniformVotes returns the same vote and error for every node.
 func (l *Locker) uniformVotes(vote quorum.Vote, why error) []Vote {
-	cast := round.Vote{Vote: vote, Reply: &Reply{Err: why}}
-	return l.exportVotes(slices.Repeat([]round.Vote{cast}, l.nodes.Len()))
+	cast := round.Result{Vote: vote, Reply: &Reply{Err: why}}
+	return l.exportVotes(slices.Repeat([]round.Result{cast}, l.nodes.Len()))
 }
 
 // longestValue returns the length of the longest value that a node has reported.
-func longestValue(votes []round.Vote) (n int) {
+func longestValue(votes []round.Result) (n int) {
 	for _, v := range votes {
 		n = max(n, len(v.Reply.Holder))
 	}
@@ -197,13 +197,13 @@ func mostCommonHolder(votes []Vote) (holder string) {
 }
 
 // splitVotes returns e's votes as package split needs them, or nil if e is nil.
-func splitVotes(e *AttemptError) split.Votes {
+func splitVotes(e *AttemptError) split.Observations {
 	if e == nil {
 		return nil
 	}
-	votes := make(split.Votes, len(e.Votes))
+	votes := make(split.Observations, len(e.Votes))
 	for i, v := range e.Votes {
-		votes[i] = split.Vote{Vote: v.Vote, Holder: v.Holder}
+		votes[i] = split.Observation{Vote: v.Vote, Holder: v.Holder}
 	}
 	return votes
 }

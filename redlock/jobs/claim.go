@@ -35,7 +35,7 @@ func (j *job) awaitUndo(ctx context.Context, n int) {
 // tick without an error.
 func (j *job) claimTick(ctx context.Context) (*redlock.Lease, error) {
 	claims := j.access.ForClaims(j.hold)
-	var previous split.Votes
+	var previous split.Observations
 	for n := 0; ; n++ {
 		lease, err := claims.TryAcquire(ctx, j.claimKey())
 		failure, ok := errors.AsType[*redlock.AttemptError](err)
@@ -64,8 +64,8 @@ func undecided(err error) error {
 }
 
 // leaseVotes returns votes without the holders that are not leases.
-func leaseVotes(votes []redlock.Vote) split.Votes {
-	result := make(split.Votes, len(votes))
+func leaseVotes(votes []redlock.Vote) split.Observations {
+	result := make(split.Observations, len(votes))
 	for i, v := range votes {
 		result[i].Vote = v.Vote
 		if v.Vote == quorum.Denied && !v.Foreign {

@@ -30,12 +30,12 @@ type Snapshot struct {
 	Copies jobrecord.Copies
 	At     clock.Instant // when the copies had at least their ages
 
-	replies []round.Vote // Granted for a record, and Denied for a missing key
+	replies []round.Result // Granted for a record, and Denied for a missing key
 }
 
 // Read returns the copies of all nodes that reply, including quarantined ones. A node's vote
 // is Granted if its reply counts toward a quorum, whether or not it has a copy.
-func (s Store) Read(ctx context.Context) (Snapshot, []round.Vote) {
+func (s Store) Read(ctx context.Context) (Snapshot, []round.Result) {
 	ops := make([][]node.Op, s.Nodes.Len())
 	for i := range ops {
 		ops[i] = []node.Op{{Kind: node.OpInspect, Key: s.Key}}
@@ -43,7 +43,7 @@ func (s Store) Read(ctx context.Context) (Snapshot, []round.Vote) {
 	start := s.Clock.Now()
 	replies := s.Nodes.Exchange(ctx, ops, start, s.Timeout)
 	snap := Snapshot{Copies: make(jobrecord.Copies, len(ops)), At: s.Clock.Now(), replies: replies}
-	votes := make([]round.Vote, len(ops))
+	votes := make([]round.Result, len(ops))
 	for i, v := range replies {
 		if !isDefinite(v) {
 			votes[i] = v
@@ -63,19 +63,19 @@ func (s Store) Read(ctx context.Context) (Snapshot, []round.Vote) {
 }
 
 // countReply returns a grant if node i gave a definite reply and could vote at start.
-func (s Store) countReply(i int, reply round.Vote, start clock.Instant) round.Vote {
+func (s Store) countReply(i int, reply round.Result, start clock.Instant) round.Result {
 	if !isDefinite(reply) {
 		return reply
 	}
 	if err := s.Nodes.CannotVote(i, start); err != nil {
 		return failedVote(reply, err)
 	}
-	return round.Vote{Vote: quorum.Granted, Reply: &node.Reply{Vote: quorum.Granted}, RTT: reply.RTT}
+	return round.Result{Vote: quorum.Granted, Reply: &node.Reply{Vote: quorum.Granted}, RTT: reply.RTT}
 }
 
 // Write stores next[i] on node i, unless it is zero, or the node's key is not known to be as
 // in snap. It returns the nodes' votes.
-func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) []round.Vote {
+func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) []round.Result {
 	ops := make([][]node.Op, len(next))
 	for i, record := range next {
 		if record.Exists() && record.TTL() > 0 && isDefinite(snap.replies[i]) {
@@ -114,7 +114,7 @@ func (s Store) planWrite(i int, old *node.Reply, record jobrecord.Record) []node
 }
 
 // HasQuorum reports whether a read or write with the given votes has succeeded.
-func HasQuorum(votes []round.Vote) bool {
+func HasQuorum(votes []round.Result) bool {
 	granted := 0
 	for _, v := range votes {
 		if v.Vote == quorum.Granted {
@@ -124,8 +124,8 @@ func HasQuorum(votes []round.Vote) bool {
 	return granted >= quorum.Majority(len(votes))
 }
 
-func isDefinite(v round.Vote) bool { return v.Vote == quorum.Granted || v.Vote == quorum.Denied }
+func isDefinite(v round.Result) bool { return v.Vote == quorum.Granted || v.Vote == quorum.Denied }
 
-func failedVote(v round.Vote, err error) round.Vote {
-	return round.Vote{Vote: quorum.Unknown, Reply: &node.Reply{Vote: quorum.Unknown, Err: err}, RTT: v.RTT}
+func failedVote(v round.Result, err error) round.Result {
+	return round.Result{Vote: quorum.Unknown, Reply: &node.Reply{Vote: quorum.Unknown, Err: err}, RTT: v.RTT}
 }

@@ -20,7 +20,7 @@ type TokenTracker struct {
 
 	// These fields of the Spec apply only to an acquire.
 	nodeTimeout time.Duration
-	previous    split.Votes
+	previous    split.Observations
 }
 
 // newTracker returns the tracker of s.Op. The caller must initialize its round.

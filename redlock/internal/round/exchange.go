@@ -17,7 +17,7 @@ var errNothingToSend = errors.New("not sent a request")
 // that has no operations, or has already been silent for that long.
 //
 // The operations create no [TokenTracker], so nothing undoes them.
-func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Vote {
+func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Result {
 	r := new(Round)
 	r.init(n, &Spec{Start: start, Timeout: timeout, Goal: AllVoted}, nil)
 	for i, ops := range ops {

@@ -23,7 +23,7 @@ import (
 //
 // If a quorum already returned the highest value, there is no second round.
 // Nodes that are behind, or that grant late, are updated in the background.
-func (r *Round) AgreeOnFence(ctx context.Context) (fence.Token, quorum.Outcome, []Vote) {
+func (r *Round) AgreeOnFence(ctx context.Context) (fence.Token, quorum.Outcome, []Result) {
 	top, agreed := r.highestFence()
 	m := &fenceAgreement{claim: r.tracker, fence: top}
 	if agreed {

@@ -10,7 +10,7 @@ import (
 
 // A Retry describes a failed attempt that its caller wants to repeat.
 type Retry struct {
-	Votes, Previous Votes         // of this attempt, and of the call's previous one
+	Votes, Previous Observations  // of this attempt, and of the call's previous one
 	Split           bool          // the vote was split; otherwise no competitor is retrying
 	N               int           // number of earlier retries
 	Took            time.Duration // duration of the attempt
@@ -75,14 +75,14 @@ const maxCalls = 8
 // Judge returns the verdict on the nth failed call, counting from zero, of a caller
 // that continues after its node timeout. held reports whether the call found the key
 // held. The votes must name only holders that are leases.
-func Judge(n int, held bool, votes, previous Votes) Verdict {
+func Judge(n int, held bool, votes, previous Observations) Verdict {
 	// A token that has been seen before belongs to an earlier lease. Retrying until its
 	// keys expire would repeat that holder's work.
 	final := n == maxCalls-1 || !votes.HasNewHolder(previous)
 
 	// If a node is down, a single quarantine defeats even an attempt that has reached
 	// all the others. Check that its keys last.
-	degraded := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Unsent })
+	degraded := slices.ContainsFunc(votes, func(v Observation) bool { return v.Vote == quorum.Unsent })
 	won := held && hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
 	switch {
 	case won && (final || !degraded):

@@ -58,28 +58,28 @@ func hasMajority(nodes int, holder func(i int) (string, bool)) bool {
 	return false
 }
 
-// A Vote is one node's result in a failed attempt.
-type Vote struct {
+// A Observation is one node's result in a failed attempt.
+type Observation struct {
 	Vote   quorum.Vote
 	Holder string // digest of the token that the node found in the key, or ""
 }
 
-// Votes holds each node's result in a failed attempt. It is nil if there was no attempt.
-type Votes []Vote
+// Observations holds each node's result in a failed attempt. It is nil if there was no attempt.
+type Observations []Observation
 
 // HasNewHolder reports whether votes name a holder that previous does not. Competitors
 // use a new token for each attempt, so a holder that appears twice is not retrying.
-func (votes Votes) HasNewHolder(previous Votes) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder != "" && !previous.names(v.Holder) })
+func (votes Observations) HasNewHolder(previous Observations) bool {
+	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder != "" && !previous.names(v.Holder) })
 }
 
-func (votes Votes) names(holder string) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder == holder })
+func (votes Observations) names(holder string) bool {
+	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder == holder })
 }
 
 // A Wait describes an attempt whose votes are split so far.
 type Wait struct {
-	Votes, Previous Votes           // of this attempt, and of the call's previous one
+	Votes, Previous Observations    // of this attempt, and of the call's previous one
 	Latencies       []time.Duration // the usual latency of each node that has not voted
 	Elapsed         time.Duration   // time since the attempt started
 	Timeout         time.Duration   // time allowed for the attempt

@@ -12,13 +12,13 @@ import (
 // parseVotes reads one word per node: + for a grant, ? for an unknown vote, . for a
 // pending one, x for an unreachable node, - for a denial without a holder, and any other
 // word for a denial that names that holder.
-func parseVotes(text string) (votes Votes) {
+func parseVotes(text string) (votes Observations) {
 	marks := map[string]quorum.Vote{"+": quorum.Granted, "?": quorum.Unknown, ".": quorum.Pending, "x": quorum.Unsent, "-": quorum.Denied}
 	for _, word := range strings.Fields(text) {
 		if vote, ok := marks[word]; ok {
-			votes = append(votes, Vote{Vote: vote})
+			votes = append(votes, Observation{Vote: vote})
 		} else {
-			votes = append(votes, Vote{quorum.Denied, word})
+			votes = append(votes, Observation{quorum.Denied, word})
 		}
 	}
 	return votes
