@@ -43,7 +43,7 @@ func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, 
 	e, nodes := &extension{lease: l, ttl: ttl}, l.locker.nodes
 	l.mu.Lock()
 	if l.placement == nil {
-		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
+		l.placement = &protocol.Placement{Nodes: make([]protocol.NodeHistory, nodes.Len())}
 	}
 	e.number = l.placement.Begin()
 	for i := range nodes.Len() {
@@ -126,7 +126,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 		allowed := l.placement.MayRestore(e.number, found, votes, i)
 		holder := e.holders[i]
 		if retryNodes&(1<<i) != 0 {
-			allowed = allowed || l.placement.MayRepeat(e.number, i)
+			allowed = allowed || l.placement.MayRetryRestore(e.number, i)
 			// Claim.Restore sends nothing if holder is another client's lock token,
 			// but that token may be gone by now.
 			holder = ""

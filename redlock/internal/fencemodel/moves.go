@@ -99,7 +99,7 @@ func (at *attempt) recordGrant(n int, fence Counter) {
 	switch {
 	case at.phase != stamping:
 		at.at[n].heard = fence
-	case protocol.Joins(toFence(fence), toFence(at.fence)):
+	case protocol.CountsForFence(toFence(fence), toFence(at.fence)):
 		at.at[n].heard = at.fence
 	}
 }

@@ -63,7 +63,7 @@ type renewalState struct {
 // A site is a node, together with what the clients know about it.
 type site struct {
 	Node
-	extended, anchored, restored, vanished uint8 // see protocol.Presence
+	extended, anchored, restored, vanished uint8 // see protocol.NodeHistory
 
 	executed  uint8 // the latest extension that the node has executed or skipped
 	found     [maxExtensions + 1]protocol.KeyStatus

@@ -211,10 +211,10 @@ func (m *Renewal) findings(s *renewalState, e uint8) (found []protocol.KeyStatus
 
 // placement returns a copy of A's Placement.
 func (m *Renewal) placement(s *renewalState) *protocol.Placement {
-	p := &protocol.Placement{Latest: int(s.latest), Anchor: int(s.anchor), Nodes: make([]protocol.Presence, m.Nodes)}
+	p := &protocol.Placement{Latest: int(s.latest), Anchor: int(s.anchor), Nodes: make([]protocol.NodeHistory, m.Nodes)}
 	for n := range p.Nodes {
 		at := &s.at[n]
-		p.Nodes[n] = protocol.Presence{Extended: int(at.extended), Anchored: int(at.anchored), Restored: int(at.restored), Vanished: int(at.vanished)}
+		p.Nodes[n] = protocol.NodeHistory{Extended: int(at.extended), Anchored: int(at.anchored), Restored: int(at.restored), Vanished: int(at.vanished)}
 	}
 	return p
 }

@@ -89,8 +89,8 @@ func (f Fences) With(granted fence.Token) Fences {
 // to Largest ("stamp" them) before it uses Largest as a fencing token.
 func (f Fences) Agreed(nodes int) bool { return f.At >= quorum.Majority(nodes) }
 
-// Joins reports whether a node counts toward the quorum for the chosen fencing
+// CountsForFence reports whether a node counts toward the quorum for the chosen fencing
 // token, given the value to which an acquire or stamp raised its counter. The
 // values must be equal: if the counter is higher, another attempt may have
 // produced the chosen value there and counted the node for itself.
-func Joins(raised, chosen fence.Token) bool { return raised == chosen }
+func CountsForFence(raised, chosen fence.Token) bool { return raised == chosen }

@@ -252,14 +252,14 @@ func (v *Voters) Quarantined(i int, began, now clock.Instant) *node.QuarantineEr
 	return v.quarantined(i, began.Lower(v.born), now.Lower(v.born))
 }
 
-// Forgotten is like [Voters.Quarantined], but reports only quarantines that
+// ExcusingQuarantine is like [Voters.Quarantined], but reports only quarantines that
 // every client observes: those caused by a restart that no proxy can hide, when
 // neither Rules.Durable nor Rules.Anonymous is set. A missing key on such a node
 // does not show that the lease is lost.
 //
 // It also reports a failover, which all clients must detect with Rules.Strict, as
 // long as the other nodes can form a quorum and so save the lease.
-func (v *Voters) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
+func (v *Voters) ExcusingQuarantine(i int, began, now clock.Instant) *node.QuarantineError {
 	v.mu.Lock()
 	restarted := v.nodes[i].cause == node.CauseRestart && !v.nodes[i].proxied
 	failedOver := v.nodes[i].cause == node.CauseFailover && v.hasQuorumAt(began.Lower(v.born))
@@ -312,8 +312,8 @@ func (v *Voters) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
 	return v.Quarantined(i, now, now)
 }
 
-// Met returns the run_id with which node i was last admitted, or "" if unknown.
-func (v *Voters) Met(i int) string {
+// RunID returns the run_id with which node i was last admitted, or "" if unknown.
+func (v *Voters) RunID(i int) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.nodes[i].run

@@ -314,7 +314,7 @@ func TestMissingKeyCountsAfterRestartBehindProxy(t *testing.T) {
 		for _, run := range []string{"a", "b"} {
 			v.admit(0, node.Peer{RunID: run, Uptime: time.Hour, Proxied: proxied}, 0)
 		}
-		if q := v.Forgotten(0, v.born, v.born); (q == nil) != proxied {
+		if q := v.ExcusingQuarantine(0, v.born, v.born); (q == nil) != proxied {
 			t.Errorf("proxied %v: got %v", proxied, q)
 		}
 	}

@@ -38,13 +38,13 @@ func (f KeyStatus) isGrant() bool { return f == Kept || f == Gained }
 // the latest round that found the key on a quorum at one instant, therefore do not
 // get a vanished key back. PROOFS.md in package fencemodel has the proof.
 type Placement struct {
-	Latest int        // number of the latest extension that has started
-	Anchor int        // number of the anchor
-	Nodes  []Presence // one per node
+	Latest int           // number of the latest extension that has started
+	Anchor int           // number of the anchor
+	Nodes  []NodeHistory // one per node
 }
 
-// A Presence is one node's part of a [Placement]. Its fields are numbers of rounds.
-type Presence struct {
+// A NodeHistory is one node's part of a [Placement]. Its fields are numbers of rounds.
+type NodeHistory struct {
 	Extended int // latest extension that the node granted
 	Anchored int // latest anchor in which the node's finding was Kept
 	Restored int // latest extension that had started when a restore was queued
@@ -52,7 +52,7 @@ type Presence struct {
 }
 
 // set returns the latest round in which the key was set or extended.
-func (n Presence) set() int { return max(n.Extended, n.Restored) }
+func (n NodeHistory) set() int { return max(n.Extended, n.Restored) }
 
 // Begin returns the number of an extension that is about to start.
 func (p *Placement) Begin() int {
@@ -109,12 +109,12 @@ func (p *Placement) MayRestore(extension int, found []KeyStatus, votes quorum.Ta
 	}
 	// A deletion on one node may be all that the lease can see of a deletion on
 	// the majority.
-	return !slices.ContainsFunc(p.Nodes, func(n Presence) bool { return p.isRecent(n) && n.Vanished > n.set() })
+	return !slices.ContainsFunc(p.Nodes, func(n NodeHistory) bool { return p.isRecent(n) && n.Vanished > n.set() })
 }
 
-// MayRepeat reports whether a restore that node i has denied may be sent again. Until the next
+// MayRetryRestore reports whether a restore that node i has denied may be sent again. Until the next
 // extension starts, that is the same as if the first restore had been delayed.
-func (p *Placement) MayRepeat(extension, i int) bool {
+func (p *Placement) MayRetryRestore(extension, i int) bool {
 	return extension == p.Latest && p.Nodes[i].Restored == extension
 }
 
@@ -143,7 +143,7 @@ func (p *Placement) IsInconclusive(extension int, found []KeyStatus) bool {
 
 // isRecent reports whether the key was set or extended on n in or after the
 // anchor. It is then not expected to expire before the anchor's validity ends.
-func (p *Placement) isRecent(n Presence) bool { return n.set() >= p.Anchor }
+func (p *Placement) isRecent(n NodeHistory) bool { return n.set() >= p.Anchor }
 
 // Restore records that a restore has been queued for node i.
 func (p *Placement) Restore(i int) { p.Nodes[i].Restored = p.Latest }

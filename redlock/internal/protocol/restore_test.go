@@ -30,7 +30,7 @@ func TestPlacementRestores(t *testing.T) {
 		"new anchor":                    {"K-V KKV", "..x"},
 	} {
 		extensions := strings.Fields(test.extensions)
-		p := Placement{Nodes: make([]Presence, len(test.want))}
+		p := Placement{Nodes: make([]NodeHistory, len(test.want))}
 		var got []byte
 		for _, letters := range extensions {
 			var found []KeyStatus
@@ -66,23 +66,23 @@ func TestPlacementRestores(t *testing.T) {
 }
 
 func TestPlacementRepeatsRestoreOnlyUntilNextExtension(t *testing.T) {
-	p := Placement{Nodes: make([]Presence, 3)}
+	p := Placement{Nodes: make([]NodeHistory, 3)}
 	first := p.Begin()
-	if p.MayRepeat(first, 2) {
+	if p.MayRetryRestore(first, 2) {
 		t.Error("a restore that was never sent may be repeated")
 	}
 	p.Restore(2)
-	if !p.MayRepeat(first, 2) {
+	if !p.MayRetryRestore(first, 2) {
 		t.Error("a restore may not be repeated")
 	}
-	if second := p.Begin(); p.MayRepeat(first, 2) || p.MayRepeat(second, 2) {
+	if second := p.Begin(); p.MayRetryRestore(first, 2) || p.MayRetryRestore(second, 2) {
 		t.Error("a restore may be repeated after the next extension has started")
 	}
 }
 
 // Overlapping extensions can reach a node in either order.
 func TestPlacementKeepsKeyDeletedBetweenReorderedExtensions(t *testing.T) {
-	p := Placement{Nodes: make([]Presence, 3)}
+	p := Placement{Nodes: make([]NodeHistory, 3)}
 	first, second := p.Begin(), p.Begin()
 	p.Record(second, []KeyStatus{Kept, Kept, Silent})
 	found := []KeyStatus{Kept, Vanished, Silent}

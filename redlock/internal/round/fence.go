@@ -80,7 +80,7 @@ func (m *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
 		return
 	}
 	reply := acquired // deliver retains the pointer
-	if counts && !protocol.Joins(acquired.Fence, m.fence) {
+	if counts && !protocol.CountsForFence(acquired.Fence, m.fence) {
 		reply = node.Reply{Vote: quorum.Unknown, Err: ErrAbove}
 	}
 	m.stamp.deliver(i, &reply, clock.Now())
