@@ -238,7 +238,7 @@ func TestCloseDoesNotWaitForFailedServers(t *testing.T) {
 // isLaneIdle reports whether l has met node i and has nothing to send to it.
 func isLaneIdle(l *Locker, i int) bool {
 	queued, due, open := laneBacklog(laneOf(l, i))
-	return l.nodes.WasMet(i) && queued+due+open == 0
+	return l.nodes.FirstConnectDone(i) && queued+due+open == 0
 }
 
 // The release needs the hung node's vote, so it has already waited for NodeTimeout.

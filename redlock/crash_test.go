@@ -337,7 +337,7 @@ func (s *pausingServer) disturb(t *testing.T, l *Locker, name string) (keys []st
 func (s *pausingServer) waitIdle(ctx context.Context) bool {
 	idle := func() bool {
 		queued, due, open := laneBacklog(s.lane)
-		return s.lane.Standing(clock.System{}.Now()) == nil && queued+due+open == 0
+		return s.lane.Unavailable(clock.System{}.Now()) == nil && queued+due+open == 0
 	}
 	for !idle() || s.proxy.Pending() > 0 {
 		if ctx.Err() != nil {

@@ -256,7 +256,7 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 		for i := range 5000 {
 			cycle(t, l, fmt.Sprint(i))
 		}
-		if l.nodes.WasMet(0) {
+		if l.nodes.FirstConnectDone(0) {
 			t.Fatal("setup: the lane is no longer connecting")
 		}
 		if queued, _, _ := laneBacklog(laneOf(l, 0)); queued > 4*lane.MaxBatchSize {

@@ -30,7 +30,7 @@ func skipQuarantines(t testing.TB, l *Locker) {
 	t.Helper()
 	clk := l.clock.(*clock.Skewed)
 	for i := range l.nodes.Len() {
-		poll.Equal(t, "the node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, clk.Now()) == nil })
+		poll.Equal(t, "the node is connected", true, func() bool { return l.nodes.FirstConnectDone(i) && l.nodes.Unavailable(i, clk.Now()) == nil })
 		clk.SetRate(1000)
 		poll.Equal(t, "the quarantine is over", true, func() bool { return l.voters.Quarantined(i, clk.Now(), clk.Now()) == nil })
 		clk.SetRate(1)
@@ -41,7 +41,7 @@ func skipQuarantines(t testing.TB, l *Locker) {
 func awaitVoters(t testing.TB, l *Locker) {
 	t.Helper()
 	for i := range l.nodes.Len() {
-		poll.Equal(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodes.CannotVote(i, l.clock.Now()) == nil })
+		poll.Equal(t, "the node may vote", true, func() bool { return l.nodes.FirstConnectDone(i) && l.nodes.CannotVote(i, l.clock.Now()) == nil })
 	}
 }
 

@@ -139,7 +139,7 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 		for i := range minority {
 			poll.Equal(t, "client has noticed the fault", true, func() bool {
 				refreshConnections(l)
-				return l.nodes.Standing(i, l.clock.Now()) != nil
+				return l.nodes.Unavailable(i, l.clock.Now()) != nil
 			})
 		}
 	}

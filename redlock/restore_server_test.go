@@ -141,7 +141,7 @@ func openImpatiently(t *testing.T, addrs []string, trace *Trace) *Locker {
 	}
 	t.Cleanup(func() { l.Close(t.Context()) }) // that context is done by then
 	for i := range nodes {
-		poll.Equal(t, "node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, l.clock.Now()) == nil })
+		poll.Equal(t, "node is connected", true, func() bool { return l.nodes.FirstConnectDone(i) && l.nodes.Unavailable(i, l.clock.Now()) == nil })
 	}
 	return l
 }

@@ -11,7 +11,7 @@ import (
 
 // An attempt to connect can burden healthy servers, which are asked for the master's
 // address. A lane therefore makes frequent attempts only while its node is needed: for
-// IdlePause after its start, the loss of a connection or a call of Need, and for as long as
+// IdlePause after its start, the loss of a connection or a call of RequestReconnect, and for as long as
 // it has keys to delete.
 
 const (
@@ -33,23 +33,23 @@ const (
 	slowFailure = IdlePause - idleJitter
 )
 
-// Need tells a lane that has rejected a call that the other nodes could not decide it. It
+// RequestReconnect tells a lane that has rejected a call that the other nodes could not decide it. It
 // reports whether the lane now accepts calls.
 //
 // If the lane is down, it attempts to connect at once and queues calls until that attempt
 // ends. It does not if the node was needed within LaterPause, which limits the rate of
 // attempts. Nor does it if the previous attempt was slow to fail, which would delay the
 // callers, or if the node is barred or in a long outage; see Lane.failsFast.
-func (l *Lane) Need() bool {
+func (l *Lane) RequestReconnect() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.need(now)
+	l.requestReconnect(now)
 	return l.rejectReason(now) == nil
 }
 
-// need implements Need. l.mu must be held.
-func (l *Lane) need(now clock.Instant) {
+// requestReconnect implements RequestReconnect. l.mu must be held.
+func (l *Lane) requestReconnect(now clock.Instant) {
 	recent := !l.neededAt.IsZero() && now.Lower(l.neededAt) < LaterPause
 	l.neededAt = now
 	if recent {

@@ -77,9 +77,9 @@ func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 	return failed
 }
 
-// MayRepeat reports whether g's acquire was sent twice and the node may still run
+// ResendMayRun reports whether g's acquire was sent twice and the node may still run
 // the second copy. It could then set the key again after another client deleted it.
-func (l *Lane) MayRepeat(ts *TokenState) bool {
+func (l *Lane) ResendMayRun(ts *TokenState) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return ts.acquire.resent && ts.acquire.Op.Kind == node.OpAcquire && ts.maySetLater()
@@ -194,7 +194,7 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 }
 
 // stallPause returns the delay after watchForStall's attempt to connect, made at begun, has
-// failed. Until the lane rejects calls, they need the node without calling Need.
+// failed. Until the lane rejects calls, they need the node without calling RequestReconnect.
 func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 	now := l.Clock.Now()
 	l.mu.Lock()

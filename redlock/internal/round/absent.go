@@ -68,7 +68,7 @@ func (r *Round) needAbsent() (accepting []int) {
 		absent := r.records[i].absent
 		r.records[i].absent = false
 		r.mu.Unlock() // never call a lane while holding r.mu
-		if absent && l.Need() {
+		if absent && l.RequestReconnect() {
 			accepting = append(accepting, i)
 		}
 	}

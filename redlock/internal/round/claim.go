@@ -100,9 +100,11 @@ func (t *TokenTracker) Leave() {
 	}
 }
 
-// MayRepeat reports whether node i may yet execute an acquire that was resent after
+// ResendMayRun reports whether node i may yet execute an acquire that was resent after
 // a reconnect.
-func (t *TokenTracker) MayRepeat(i int) bool { return t.round.nodes.lanes[i].MayRepeat(&t.states[i]) }
+func (t *TokenTracker) ResendMayRun(i int) bool {
+	return t.round.nodes.lanes[i].ResendMayRun(&t.states[i])
+}
 
 // Stamp raises the key's fence counter on node i to number, without waiting for the
 // reply.

@@ -24,7 +24,7 @@ func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Insta
 		switch last := len(ops) - 1; {
 		case last < 0:
 			r.skip(i, errNothingToSend)
-		case n.lanes[i].Silence(start) >= timeout && n.Standing(i, start) == nil:
+		case n.lanes[i].Silence(start) >= timeout && n.Unavailable(i, start) == nil:
 			r.skip(i, ErrSilent)
 		default:
 			for k := range last {
