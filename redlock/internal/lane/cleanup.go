@@ -110,18 +110,18 @@ func (l *Lane) nextWake() time.Duration {
 	return wake
 }
 
-// Disown cancels g's pending acquire. A queued acquire is dropped, and one in
+// UndoPending cancels g's pending acquire. A queued acquire is dropped, and one in
 // flight is released as soon as its reply arrives. A completed acquire is not
 // undone.
-func (l *Lane) Disown(ts *TokenState) {
+func (l *Lane) UndoPending(ts *TokenState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.disown(ts)
+	l.undoPending(ts)
 }
 
-// disown implements Disown. It returns false if the acquire has completed, so that
+// undoPending implements UndoPending. It returns false if the acquire has completed, so that
 // the caller must release any key itself. l.mu must be held.
-func (l *Lane) disown(ts *TokenState) (done bool) {
+func (l *Lane) undoPending(ts *TokenState) (done bool) {
 	req := ts.acquire
 	if req == nil {
 		return true
@@ -147,7 +147,7 @@ func (l *Lane) Undo(ts *TokenState) {
 	l.mu.Lock()
 	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.isLate(req.Op.Key, l.Clock.Now()) {
 		req.noResend, ts.unwanted = true, true // as if it were in flight
-	} else if !l.disown(ts) {
+	} else if !l.undoPending(ts) {
 		l.scheduleCleanup(ts, l.sinceStart(l.Clock.Now()))
 	}
 	l.mu.Unlock()

@@ -84,19 +84,19 @@ func (t *TokenTracker) UndoPrevious() {
 	}
 }
 
-// Disown undoes the acquires that are queued or in flight, but not those that have
+// UndoPending undoes the acquires that are queued or in flight, but not those that have
 // completed.
-func (t *TokenTracker) Disown() {
+func (t *TokenTracker) UndoPending() {
 	for i, lane := range t.round.nodes.lanes {
-		lane.Disown(&t.states[i])
+		lane.UndoPending(&t.states[i])
 	}
 }
 
-// Leave stops the acquire from being sent or resent to any node. It does not delete
+// StopAcquire stops the acquire from being sent or resent to any node. It does not delete
 // the key.
-func (t *TokenTracker) Leave() {
+func (t *TokenTracker) StopAcquire() {
 	for i, lane := range t.round.nodes.lanes {
-		lane.Leave(&t.states[i])
+		lane.StopAcquire(&t.states[i])
 	}
 }
 
