@@ -40,7 +40,7 @@ func cycle(t testing.TB, l *Locker, key string) {
 // for all of the lane's timeouts.
 func runLane(t testing.TB, n Node, c clock.Clock, patience time.Duration) *lane.Lane {
 	l := lane.New(n, lane.Config{
-		Clock: c, Late: patience, Stall: patience, Limit: patience,
+		Clock: c, CallerTimeout: patience, RejectAfter: patience, CloseAfter: patience,
 		Admit: func(Peer, clock.Instant) error { return nil }, Changed: func(bool, error) {},
 	})
 	ctx, cancel := context.WithCancel(context.Background())

@@ -166,7 +166,7 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	l.latency.Store(int64(latency))
 	l.distance.observe(latency, len(b.requests))
 	l.window.observe(latency, b.load)
-	if latency > l.Stall {
+	if latency > l.RejectAfter {
 		l.dropAt = 0 // the queued calls have waited for a hung node, which may now catch up
 	}
 	l.batches = slices.DeleteFunc(l.batches, func(other *batch) bool { return other == b })

@@ -21,7 +21,7 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 		"connecting": {waiter, connecting, 0, unsent},
 		"behind":     {waiter, working, maxBacklog + 1, unsent},
 	} {
-		l := New(nil, Config{Clock: clock.System{}, Late: time.Hour, Stall: time.Hour})
+		l := New(nil, Config{Clock: clock.System{}, CallerTimeout: time.Hour, RejectAfter: time.Hour})
 		l.state, l.backlog["k"] = test.state, test.backlog
 		req := &Request{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, TokenState: &TokenState{}}
 		if err := l.Submit(req, l.Clock.Now()); err != nil {

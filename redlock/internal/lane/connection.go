@@ -82,7 +82,7 @@ func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 	conn := l.successor
 	l.successor = nil
 	if conn == nil {
-		if conn, err = l.Node.Connect(ctx, l.Limit); err != nil {
+		if conn, err = l.Node.Connect(ctx, l.CloseAfter); err != nil {
 			return nil, err
 		}
 	}

@@ -123,7 +123,7 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		"unkillable":                 {before: answered, acquireLink: &link{fate: unkillable, server: &server{}}},
 		"down":                       {before: answered, reason: errors.New("refused")},
 	} {
-		l := New(nil, Config{Clock: clock.System{}, Stall: time.Hour})
+		l := New(nil, Config{Clock: clock.System{}, RejectAfter: time.Hour})
 		l.state, l.reason = working, c.reason
 		if c.reason != nil {
 			l.state = down

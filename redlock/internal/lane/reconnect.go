@@ -171,7 +171,7 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 			timer.Reset(left)
 		} else if !oldest.IsZero() {
 			begun := l.Clock.Now()
-			next, err := l.Node.Connect(ctx, l.Limit)
+			next, err := l.Node.Connect(ctx, l.CloseAfter)
 			switch {
 			case err != nil:
 				timer.Reset(l.stallPause(begun))
@@ -227,7 +227,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 		return clock.Instant{}, 0
 	}
 	oldest = l.batches[0].sentAt
-	callerLimit := l.Late / 2
+	callerLimit := l.CallerTimeout / 2
 	if !l.cannotKill {
 		callerLimit = min(callerLimit, max(l.minTimeout/2, minOverdueDelay))
 	}
