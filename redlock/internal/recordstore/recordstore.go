@@ -41,7 +41,7 @@ func (s Store) Read(ctx context.Context) (Snapshot, []round.Result) {
 		ops[i] = []node.Op{{Kind: node.OpInspect, Key: s.Key}}
 	}
 	start := s.Clock.Now()
-	replies := s.Nodes.Exchange(ctx, ops, start, s.Timeout)
+	replies := s.Nodes.SendPerNode(ctx, ops, start, s.Timeout)
 	snap := Snapshot{Copies: make(jobrecord.Copies, len(ops)), At: s.Clock.Now(), replies: replies}
 	votes := make([]round.Result, len(ops))
 	for i, v := range replies {
@@ -83,7 +83,7 @@ func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) 
 		}
 	}
 	start := s.Clock.Now()
-	votes := s.Nodes.Exchange(ctx, ops, start, s.Timeout)
+	votes := s.Nodes.SendPerNode(ctx, ops, start, s.Timeout)
 	for i, v := range votes {
 		switch found, _ := jobrecord.Parse(string(v.Reply.Holder), 0); {
 		case !isDefinite(snap.replies[i]):

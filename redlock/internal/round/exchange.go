@@ -12,12 +12,12 @@ import (
 
 var errNothingToSend = errors.New("not sent a request")
 
-// Exchange sends ops[i] to node i, in order, and returns each node's vote on its last
+// SendPerNode sends ops[i] to node i, in order, and returns each node's vote on its last
 // operation. It waits for all of them, until timeout has passed since start. It skips a node
 // that has no operations, or has already been silent for that long.
 //
 // The operations create no [TokenTracker], so nothing undoes them.
-func (n *Nodes) Exchange(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Result {
+func (n *Nodes) SendPerNode(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Result {
 	r := new(Round)
 	r.init(n, &Spec{Start: start, Timeout: timeout, Goal: AllVoted}, nil)
 	for i, ops := range ops {
