@@ -35,7 +35,7 @@ func (access) HeldError(key string) error {
 }
 
 func (a access) LatestFailure(key string) error {
-	failure := latestFailure(a.l.queue.Latest(key))
+	failure := latestFailure(a.l.queue.LastFailure(key))
 	if failure == nil || !a.l.queue.Awaited(key) {
 		return nil
 	}

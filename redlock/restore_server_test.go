@@ -94,7 +94,7 @@ func countAwaitedLeasesLost(t *testing.T, n, keys, waiters int, fault string) (l
 	}
 	for _, l := range others {
 		for _, lease := range leases {
-			poll.Equal(t, "waiter has made an attempt", true, func() bool { return l.queue.Latest(lease.Key()) != nil })
+			poll.Equal(t, "waiter has made an attempt", true, func() bool { return l.queue.LastFailure(lease.Key()) != nil })
 		}
 	}
 

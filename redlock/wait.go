@@ -38,12 +38,12 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 		}
 	}
 	if !t.Mine {
-		return interruptedResult(l.outcomeError(ctx, quorum.Short), latestFailure(t.Latest))
+		return interruptedResult(l.outcomeError(ctx, quorum.Short), latestFailure(t.LastFailure))
 	}
 	return l.takeTurn(ctx, key, t)
 }
 
-// latestFailure returns the failure that a [turn.Turn.Latest] stands for, or nil. It is
+// latestFailure returns the failure that a [turn.Turn.LastFailure] stands for, or nil. It is
 // shared with other callers.
 func latestFailure(latest error) *AttemptError {
 	if latest == turn.ErrHeldLocally {
@@ -55,7 +55,7 @@ func latestFailure(latest error) *AttemptError {
 
 // takeTurn makes attempts on key until one succeeds or ctx is done, and ends turn t.
 func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
-	r := retrier{locker: l, previous: latestFailure(t.Latest)}
+	r := retrier{locker: l, previous: latestFailure(t.LastFailure)}
 	pacer, _ := t.Wait.(pacer)
 	var won *Lease
 	var wasted bool
@@ -82,7 +82,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	return r.run(try, func(failed result) error {
 		r.previous = failed.err
 		if errors.Is(failed.err, ErrTooManyReaders) {
-			waited := t.Latest != nil || r.failures > 0
+			waited := t.LastFailure != nil || r.failures > 0
 			retry := l.recordReadersFull(key, waited)
 			if !retry {
 				return errStopRetrying
@@ -214,7 +214,7 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 	}
 	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
 	if yielded {
-		p.contenders.Expect()
+		p.contenders.AssumeContended()
 	}
 	return p
 }
@@ -229,7 +229,7 @@ type pollingPacer struct {
 func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
-	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failed.valueSize)))
+	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.BackoffStep), l.readDelay(failed.valueSize)))
 }
 
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {

@@ -20,7 +20,7 @@ const AllNodes = -1
 // only if it grants. Most attempts then cost one command, and that node breaks
 // the tie between waiters that could otherwise split the vote.
 type Contenders struct {
-	Failures int // argument for the next call to Config.Backoff
+	BackoffStep int // argument for the next call to Config.Backoff
 
 	key      string // the key as stored on the nodes
 	staged   bool   // the next attempt tries one node first
@@ -65,13 +65,13 @@ const allNodesInterval = 8
 const pollsPerStep = 128
 
 // NewContenders returns the initial state for attempts on key.
-func NewContenders(key string) Contenders { return Contenders{key: key, Failures: -1} }
+func NewContenders(key string) Contenders { return Contenders{key: key, BackoffStep: -1} }
 
-// Expect assumes that the key is contended: the next attempt tries a single
+// AssumeContended assumes that the key is contended: the next attempt tries a single
 // node first, and the backoff skips its shortest delays.
-func (r *Contenders) Expect() {
+func (r *Contenders) AssumeContended() {
 	r.staged = true
-	r.Failures = baseFailureLimit - 2
+	r.BackoffStep = baseFailureLimit - 2
 }
 
 // Blocker returns a node that keeps reporting the same holder, if the other nodes that reply
@@ -170,7 +170,7 @@ func FirstNode(key string, nodes int) int {
 // reveal a missing quorum.
 func (r *Contenders) Learn(replies []Reply) {
 	r.attempts++
-	r.Failures++
+	r.BackoffStep++
 	r.staged = false
 
 	holders, failed := r.recordReplies(replies)
@@ -186,7 +186,7 @@ func (r *Contenders) Learn(replies []Reply) {
 		r.holderChanges++
 		r.pollsSinceChange = 0
 		limit := max(minFailureLimit, baseFailureLimit-r.holderChanges)
-		r.Failures = min(r.Failures, limit)
+		r.BackoffStep = min(r.BackoffStep, limit)
 		quorumCheckDue := r.holderChanges%allNodesInterval == 0
 		r.staged = quorumPossible && !quorumCheckDue
 		return
@@ -198,7 +198,7 @@ func (r *Contenders) Learn(replies []Reply) {
 	}
 	limit := max(minFailureLimit+1, baseFailureLimit-r.holderChanges)
 	limit += r.pollsSinceChange / pollsPerStep
-	r.Failures = min(r.Failures, limit)
+	r.BackoffStep = min(r.BackoffStep, limit)
 	// The reported lock token may be a stale one that only the first node has. Check the
 	// others only occasionally, because that can split the vote of a competitor that is
 	// still acquiring.

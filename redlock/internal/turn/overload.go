@@ -49,9 +49,9 @@ func (o *overload) recordLease(waiting *list.List) {
 	}
 }
 
-// Waste records that h, a lease on key, will be released unused, because its caller had
+// MarkUnused records that h, a lease on key, will be released unused, because its caller had
 // no time to get other keys.
-func (q *Queue) Waste(key string, h Holder) {
+func (q *Queue) MarkUnused(key string, h Holder) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e := q.entries[key]; e != nil && e.holder == h {

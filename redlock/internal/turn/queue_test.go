@@ -128,7 +128,7 @@ func TestFairQueueAwaitsReleaseAndNeverYields(t *testing.T) {
 				t.Fatalf("Enter = %+v, want the turn without a yield", turn)
 			}
 			q.Hold("k", ended{}, clk.Now(), 2)
-			q.Count("k", ended{}, clk.Now(), 2)
+			q.AddToStreak("k", ended{}, clk.Now(), 2)
 			time.Sleep(maxQuietStreak)
 			if q.Free("k", ended{}, clk.Now(), true, false) || !q.Free("k", ended{}, clk.Now(), true, true) {
 				t.Fatal("Free did not wait for the release to finish")

@@ -23,7 +23,7 @@ type readers struct {
 // acquired a shared lease on key. If not, the caller must still call [Queue.Leave].
 //
 // The group consists of the readers at the front of the queue. Each receives w and
-// makes one attempt. It then calls [Queue.Finish], or [Queue.Return] to keep waiting.
+// makes one attempt. It then calls [Queue.EndGroupAttempt], or [Queue.RequeueReader] to keep waiting.
 func (q *Queue) Admit(key string, w Wait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -37,9 +37,9 @@ func (q *Queue) Admit(key string, w Wait) bool {
 	return r.following > 0
 }
 
-// Finish ends the attempt of a member of key's group, and reports whether it was the last.
+// EndGroupAttempt ends the attempt of a member of key's group, and reports whether it was the last.
 // In that case the caller has the turn, and must end the group's wait and call [Queue.Leave].
-func (q *Queue) Finish(key string) (last bool) {
+func (q *Queue) EndGroupAttempt(key string) (last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.entries[key].readers
@@ -47,15 +47,15 @@ func (q *Queue) Finish(key string) (last bool) {
 	return r.following == 0
 }
 
-// Return is like [Queue.Finish] followed by [Queue.Enter], but the caller enters at the
+// RequeueReader is like [Queue.EndGroupAttempt] followed by [Queue.Enter], but the caller enters at the
 // front. If it was the last, it keeps the turn, and must end the group's wait.
-func (q *Queue) Return(ctx context.Context, c Caller) (t Turn, last bool) {
+func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[c.Key]
 	e.readers.following--
 	if e.readers.following == 0 {
-		return Turn{Mine: true, Queued: true, Latest: e.latest}, true
+		return Turn{Mine: true, Queued: true, LastFailure: e.latest}, true
 	}
 	return q.await(ctx, c, e, e.waiting.PushFront), false
 }

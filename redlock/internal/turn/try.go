@@ -9,10 +9,10 @@ import (
 // A Try is an attempt that bypasses the queue. Callers that arrived before it
 // began share its result.
 type Try struct {
-	Done    chan struct{} // closed when the attempt ends
-	Resumes bool          // the attempt is for an existing lease
-	Failure error         // error for the waiting callers; nil if the result does not apply to them
-	Timeout time.Duration // how long the attempt was allowed to take
+	Done         chan struct{} // closed when the attempt ends
+	CountsAsHeld bool          // the attempt is for an existing lease
+	Failure      error         // error for the waiting callers; nil if the result does not apply to them
+	Timeout      time.Duration // how long the attempt was allowed to take
 }
 
 // Begin starts an attempt on key that bypasses the queue, and reports whether
@@ -38,7 +38,7 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 		e.outOfTurn, e.resumes = true, resumes
 		return true, nil
 	case e.try == nil:
-		e.try = &Try{Done: make(chan struct{}), Resumes: e.resumes}
+		e.try = &Try{Done: make(chan struct{}), CountsAsHeld: e.resumes}
 	}
 	return false, e.try
 }
