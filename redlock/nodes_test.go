@@ -633,7 +633,7 @@ func TestNonConnectionOptionsAreIgnored(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
 		v := reflect.ValueOf(o).Elem()
-		for name, takes := range redisnode.Taken {
+		for name, takes := range redisnode.CopiedOptions {
 			if f := v.FieldByName(name); !takes && f.IsValid() {
 				switch f.Kind() {
 				case reflect.Int, reflect.Int64:

@@ -111,7 +111,7 @@ func (m *memberOptions) get(addr string) redis.Options {
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
 	from, to := reflect.ValueOf(m.cluster).Elem(), reflect.ValueOf(opts).Elem()
-	for name, taken := range Taken {
+	for name, taken := range CopiedOptions {
 		if field := from.FieldByName(name); taken && field.IsValid() {
 			to.FieldByName(name).Set(field)
 		}

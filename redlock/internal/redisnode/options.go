@@ -8,9 +8,9 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// Taken maps the name of each [redis.Options] field to whether [New] copies it.
+// CopiedOptions maps the name of each [redis.Options] field to whether [New] copies it.
 // The other fields are irrelevant to locking or are overridden.
-var Taken = map[string]bool{
+var CopiedOptions = map[string]bool{
 	"Network": true, "Addr": true, "Dialer": true, "DialTimeout": true, "TLSConfig": true,
 	"Username": true, "Password": true, "AuthEmptyPassword": true,
 	"CredentialsProvider": true, "CredentialsProviderContext": true, "StreamingCredentialsProvider": true,
@@ -48,7 +48,7 @@ func connOptions(opts *redis.Options) redis.Options {
 	}
 	from, to := reflect.ValueOf(opts).Elem(), reflect.ValueOf(&o).Elem()
 	for i := range from.NumField() {
-		if Taken[from.Type().Field(i).Name] {
+		if CopiedOptions[from.Type().Field(i).Name] {
 			to.Field(i).Set(from.Field(i))
 		}
 	}

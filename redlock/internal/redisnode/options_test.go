@@ -103,7 +103,7 @@ func notSent(command string) func(*respfake.Server, node.Conn, string, string) b
 // if nodes use it.
 func TestEveryGoRedisOptionIsClassified(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[redis.Options]()) {
-		takes, known := Taken[f.Name]
+		takes, known := CopiedOptions[f.Name]
 		_, tried := redisOptionCases[f.Name]
 		switch {
 		case !f.IsExported():
