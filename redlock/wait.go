@@ -62,7 +62,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	defer func() { l.passTurn(key, won, pacer, wasted) }() // also if Backoff panics
 
 	if t.Released != nil {
-		l.leaveGap(ctx, t.Released)
+		l.awaitPreviousRelease(ctx, t.Released)
 	}
 	if t.Queued || t.Yield > 0 { // yield if this process has kept the key for long
 		if err := l.yield(ctx, t.Yield); err != nil {
@@ -92,20 +92,20 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		if pacer == nil {
 			pacer = l.newPacer(key, false)
 		}
-		if failed.blocked > 0 {
+		if failed.lateGrantTime > 0 {
 			// The attempt kept the key from everybody, and the next may do so too.
 			pacer.stop()
 			slowAttempts++
 			if slowAttempts > 1 {
-				return l.sleep(ctx, failed.blocked<<min(slowAttempts-1, maxBlockedShift))
+				return l.sleep(ctx, failed.lateGrantTime<<min(slowAttempts-1, maxLateGrantShift))
 			}
 		}
 		return pacer.pause(ctx, failed)
 	})
 }
 
-// maxBlockedShift limits the pause after attempts that were too slow to 16 times their duration.
-const maxBlockedShift = 4
+// maxLateGrantShift limits the pause after attempts that were too slow to 16 times their duration.
+const maxLateGrantShift = 4
 
 // planAttempt returns the plan for an attempt of a waiting call. p may be nil.
 func (l *Locker) planAttempt(p pacer) attemptPlan {
@@ -328,13 +328,13 @@ func (l *Locker) yield(ctx context.Context, d time.Duration) error {
 	return l.sleep(ctx, d)
 }
 
-// maxGap limits leaveGap, because the release may be waiting for a hung node. By then it has been
+// maxReleaseWait limits awaitPreviousRelease, because the release may be waiting for a hung node. By then it has been
 // sent, so the next acquire takes a round trip of its own.
-const maxGap = time.Millisecond
+const maxReleaseWait = time.Millisecond
 
-// leaveGap waits until released is closed, maxGap has passed or ctx is done.
-func (l *Locker) leaveGap(ctx context.Context, released <-chan struct{}) {
-	timer := l.clock.NewTimer(maxGap)
+// awaitPreviousRelease waits until released is closed, maxReleaseWait has passed or ctx is done.
+func (l *Locker) awaitPreviousRelease(ctx context.Context, released <-chan struct{}) {
+	timer := l.clock.NewTimer(maxReleaseWait)
 	defer timer.Stop()
 	select {
 	case <-released:
