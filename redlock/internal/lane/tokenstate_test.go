@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-func TestGrantStateTransitions(t *testing.T) {
+func TestTokenStateTransitions(t *testing.T) {
 	const minute = time.Minute
 	acquire := &node.Op{Kind: node.OpAcquire, TTL: minute}
 	extend := &node.Op{Kind: node.OpExtend, TTL: 2 * minute}
