@@ -21,7 +21,7 @@ func storedMarker(id int64, age time.Duration, fields string) node.Marker {
 	return node.Marker{Value: fmt.Sprint("1 ", id, " ", fields), TTL: id - age.Milliseconds()}
 }
 
-func strictElectorate(r Rules, nodes int, now clock.Instant) *Voters {
+func strictVoters(r Rules, nodes int, now clock.Instant) *Voters {
 	return NewVoters(make([]string, nodes), r, now)
 }
 
@@ -80,7 +80,7 @@ func TestPlanMarker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := strictRules
 			r.Durable = test.durable
-			v := strictElectorate(r, 3, clock.Instant{})
+			v := strictVoters(r, 3, clock.Instant{})
 			v.nodes[0].marker.id = test.known
 			next, err := v.PlanMarker(0, test.peer, test.found)
 			if got := describePlan(t, next, err); got != test.want {
@@ -100,7 +100,7 @@ func TestPlanMarkerComparesNodeCounts(t *testing.T) {
 		{3, 1, "count"}, {1, 3, "count"}, {3, 5, "count"}, {5, 3, "count"}, {5, 2, "count"},
 	} {
 		found := storedMarker(testID, 0, fmt.Sprint("a - 0 ", test.stored))
-		next, err := strictElectorate(strictRules, test.own, clock.Instant{}).PlanMarker(0, node.Peer{RunID: "a"}, found)
+		next, err := strictVoters(strictRules, test.own, clock.Instant{}).PlanMarker(0, node.Peer{RunID: "a"}, found)
 		if got := describePlan(t, next, err); got != test.want {
 			t.Errorf("%d nodes against %d: got %q, want %q", test.own, test.stored, got, test.want)
 		}
