@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
@@ -27,7 +28,7 @@ type extension struct {
 	number  int            // see protocol.Placement
 	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
 
-	denied       atomic.Uint32 // one bit for each node on which another token has prevented a restore
+	denied       atomic.Uint32 // a nodeset.Set: the nodes on which another token has prevented a restore
 	deniedSignal chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
 
 	// Lease.mu guards the fields below.
@@ -118,14 +119,14 @@ func (e *extension) restoreKeys(retryDenied bool) {
 	l.placement.Record(e.number, found)
 	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
 	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
-	var retryNodes uint32                  // one bit for each node
+	var retryNodes nodeset.Set
 	if retryDenied {
-		retryNodes = e.denied.Swap(0)
+		retryNodes = nodeset.Set(e.denied.Swap(0))
 	}
 	for i := range found {
 		allowed := l.placement.MayRestore(e.number, found, votes, i)
 		holder := e.holders[i]
-		if retryNodes&(1<<i) != 0 {
+		if retryNodes.Has(i) {
 			allowed = allowed || l.placement.MayRetryRestore(e.number, i)
 			// Claim.Restore sends nothing if holder is another client's lock token,
 			// but that token may be gone by now.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
@@ -131,7 +131,7 @@ func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool)
 
 // contendingVoters returns the nodes that could have granted a failed attempt. The set
 // is empty unless they are a majority and another client was in the way.
-func (l *Locker) contendingVoters(votes []Vote) (voters fair.NodeSet) {
+func (l *Locker) contendingVoters(votes []Vote) (voters nodeset.Set) {
 	var denied bool
 	now := l.clock.Now()
 	for i, v := range votes {

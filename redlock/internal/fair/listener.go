@@ -19,6 +19,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -52,7 +53,7 @@ type Listener struct {
 	mu         sync.Mutex // guards the fields below and the places
 	places     map[string]*place
 	lastID     int64
-	subscribed NodeSet
+	subscribed nodeset.Set
 	restarts   []context.CancelFunc // each ends a node's subscription, or the pause after it
 }
 
@@ -166,11 +167,11 @@ func (s *Listener) setSubscribed(i int, up bool) {
 	if up {
 		s.subscribed = s.subscribed.With(i)
 	} else {
-		s.subscribed = s.subscribed.without(i)
+		s.subscribed = s.subscribed.Without(i)
 	}
 	for _, p := range s.places {
 		switch {
-		case p.listening.has(i) == up:
+		case p.listening.Has(i) == up:
 			continue
 		case up:
 			// A node notifies a waiter only once, and may have done so before the

@@ -1,8 +1,7 @@
 package fair
 
 import (
-	"math/bits"
-
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -21,14 +20,14 @@ type place struct {
 
 // A placeStatus is what a waiter has learned since its latest attempt began.
 type placeStatus struct {
-	ticket       int64   // the ticket that the attempt sent
-	listening    NodeSet // nodes on which the Locker was subscribed before the attempt
-	ahead        int     // the smallest number of waiters that a node puts first
-	replied      bool    // ahead is known
-	reserved     bool    // a node keeps the key for another waiter
-	notified     NodeSet // nodes that have notified the waiter, or may have before it subscribed
-	outdated     bool    // an entry has the wrong ticket
-	unsubscribed bool    // one of the subscriptions in listening has ended
+	ticket       int64       // the ticket that the attempt sent
+	listening    nodeset.Set // nodes on which the Locker was subscribed before the attempt
+	ahead        int         // the smallest number of waiters that a node puts first
+	replied      bool        // ahead is known
+	reserved     bool        // a node keeps the key for another waiter
+	notified     nodeset.Set // nodes that have notified the waiter, or may have before it subscribed
+	outdated     bool        // an entry has the wrong ticket
+	unsubscribed bool        // one of the subscriptions in listening has ended
 }
 
 func (p *place) status() placeStatus {
@@ -58,7 +57,7 @@ func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Re
 	attempt, fixed, cfg := p.attempts, p.fixed, &p.listener.cfg
 	entries = make([]node.Waiter, cfg.Nodes.Len())
 	for i := range entries {
-		entries[i] = node.Waiter{ID: p.id, Name: cfg.Name, Ticket: p.ticket, Fixed: fixed, Listens: p.listening.has(i)}
+		entries[i] = node.Waiter{ID: p.id, Name: cfg.Name, Ticket: p.ticket, Fixed: fixed, Listens: p.listening.Has(i)}
 	}
 	return entries, func(_ int, reply node.Reply) {
 		p.listener.mu.Lock()
@@ -77,16 +76,3 @@ func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Re
 		}
 	}
 }
-
-// A NodeSet has one bit for each node.
-type NodeSet uint16
-
-// With returns s with node i added.
-func (s NodeSet) With(i int) NodeSet { return s | 1<<i }
-
-// Len returns the number of nodes in s.
-func (s NodeSet) Len() int { return bits.OnesCount16(uint16(s)) }
-
-func (s NodeSet) without(i int) NodeSet { return s &^ (1 << i) }
-
-func (s NodeSet) has(i int) bool { return s&(1<<i) != 0 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -81,7 +82,7 @@ func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.R
 // AwaitTurn waits until the next attempt is due, ctx is done or [Config.Closing] is
 // closed. voters are the nodes that could grant the attempt, and holder identifies
 // the key's holder, if known. The waiter must have joined.
-func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
+func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder string) {
 	cfg := &w.listener.cfg
 	begun := cfg.Clock.Now()
 	s := w.place.status()

@@ -2,10 +2,10 @@ package turn
 
 import (
 	"hash/fnv"
-	"math/bits"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 )
 
 // AllNodes is the result of [Contenders.First] that means to contact all nodes at
@@ -26,10 +26,10 @@ type Contenders struct {
 	staged   bool   // the next attempt tries one node first
 	attempts int    // number of failed attempts
 
-	// The state of each node. The sets have one bit for each.
-	failing     uint16   // nodes that have failed, and have not voted since
-	sameHolder  uint16   // nodes whose latest two votes reported the same holder
-	nodeHolders []string // the holder in each node's latest vote, or ""
+	// The state of each node.
+	failing     nodeset.Set // nodes that have failed, and have not voted since
+	sameHolder  nodeset.Set // nodes whose latest two votes reported the same holder
+	nodeHolders []string    // the holder in each node's latest vote, or ""
 
 	// The history of the key. Attempts in which no node reported a holder do not count.
 	attemptHolders   []string // the holder that each node reported to the latest attempt, or ""
@@ -82,25 +82,25 @@ func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (nod
 	if r.sameHolder == 0 {
 		return 0, false
 	}
-	var voters, prompt uint16
+	var voters, prompt nodeset.Set
 	for i := range nodes {
-		if r.failing&(1<<i) == 0 && canVote(i) {
-			voters |= 1 << i
+		if !r.failing.Has(i) && canVote(i) {
+			voters = voters.With(i)
 		}
 		if isPrompt(i) { // a node that has failed may have recovered
-			prompt |= 1 << i
+			prompt = prompt.With(i)
 		}
 	}
 	majority := quorum.Majority(nodes)
-	if bits.OnesCount16(voters) < majority {
+	if voters.Len() < majority {
 		return 0, false
 	}
 	candidates := r.sameHolder & voters
 	start := FirstNode(r.key, nodes)
 	for i := range nodes {
 		n := (start + i) % nodes
-		promptOthers := bits.OnesCount16(prompt &^ (1 << n))
-		if candidates&(1<<n) != 0 && promptOthers < majority {
+		promptOthers := prompt.Without(n).Len()
+		if candidates.Has(n) && promptOthers < majority {
 			return n, true
 		}
 	}
@@ -116,7 +116,7 @@ func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
 	voters := 0
 	for i := range nodes {
 		n := (start + i) % nodes
-		if r.failing&(1<<n) != 0 || !canVote(n) {
+		if r.failing.Has(n) || !canVote(n) {
 			continue
 		}
 		if first == AllNodes {
@@ -215,17 +215,16 @@ func (r *Contenders) recordReplies(replies []Reply) (holders []string, failed in
 	holders = make([]string, len(replies))
 	for i, reply := range replies {
 		holders[i] = reply.Holder
-		bit := uint16(1) << i
 		switch {
 		case reply.Failed:
-			r.failing |= bit
+			r.failing = r.failing.With(i)
 			failed++
 		case reply.Voted:
-			r.failing &^= bit
+			r.failing = r.failing.Without(i)
 			if reply.Holder != "" && reply.Holder == r.nodeHolders[i] {
-				r.sameHolder |= bit
+				r.sameHolder = r.sameHolder.With(i)
 			} else {
-				r.sameHolder &^= bit
+				r.sameHolder = r.sameHolder.Without(i)
 			}
 			r.nodeHolders[i] = reply.Holder
 		}
