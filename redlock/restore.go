@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 )
 
 // An extension is one round that extends a lease. It records where the key is, and
@@ -164,10 +165,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 // recordDenial records that node i has another client's token. It takes no mutex.
 func (e *extension) recordDenial(i int) {
 	e.denied.Or(1 << i)
-	select {
-	case e.deniedSignal <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(e.deniedSignal)
 }
 
 // restoresPerPause limits how often a restore is repeated between two attempts to renew.

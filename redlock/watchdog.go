@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 )
 
 // A watchdog tracks all leases of a Locker. It starts their renewals, and ends
@@ -152,12 +153,7 @@ func (k *watchdog) leases() []*Lease {
 	return append([]*Lease(nil), k.due...)
 }
 
-func (k *watchdog) wakeUp() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *watchdog) wakeUp() { wakeup.Signal(k.wake) }
 
 // run handles leases as they become due, until stop is closed. Close waits for
 // it.

@@ -2,6 +2,7 @@ package fair
 
 import (
 	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
+	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -36,12 +37,7 @@ func (p *place) status() placeStatus {
 	return p.placeStatus
 }
 
-func (p *place) signal() {
-	select {
-	case p.changed <- struct{}{}:
-	default:
-	}
-}
+func (p *place) signal() { wakeup.Signal(p.changed) }
 
 // beginAttempt implements [Waiter.BeginAttempt].
 //

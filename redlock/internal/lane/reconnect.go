@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -206,7 +207,7 @@ func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 }
 
 // wakeStallWatcher ends the current or next pause of watchForStall.
-func (l *Lane) wakeStallWatcher() { signal(l.stallWake) }
+func (l *Lane) wakeStallWatcher() { wakeup.Signal(l.stallWake) }
 
 // untilOverdue returns the send time of the oldest outstanding batch and the
 // delay until the next check, which is not positive if the reply is overdue.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 )
 
 // A sleeper wakes a call that is waiting for a round. Sleepers are pooled,
@@ -18,12 +19,7 @@ type sleeper struct {
 	prev, next    *sleeper
 }
 
-func (w *sleeper) wake() {
-	select {
-	case w.woken <- struct{}{}:
-	default: // already signaled
-	}
-}
+func (w *sleeper) wake() { wakeup.Signal(w.woken) }
 
 // timeouts times out the calls that are waiting for rounds. They share one
 // timer, set to the earliest deadline, because most finish long before it
@@ -64,10 +60,7 @@ func (s *timeouts) add(w *sleeper, due time.Duration, interruptible bool) {
 	}
 	if s.next == 0 || due < s.next {
 		s.next = due
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(s.wake)
 	}
 }
 
