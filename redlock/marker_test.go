@@ -15,8 +15,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	_ optional.Pipeliner = (*markerConn)(nil)
+	_ optional.Nudger    = (*markerConn)(nil)
+	_ optional.Idler     = (*markerConn)(nil)
 )
 
 // initializedNodes returns n new in-memory nodes on which Init has run.

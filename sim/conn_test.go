@@ -10,9 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	_ optional.Pipeliner = (*conn)(nil)
+	_ optional.Nudger    = (*conn)(nil)
+	_ optional.Idler     = (*conn)(nil)
 )
 
 // sends records the calls of Send on a world's only connection.

@@ -10,8 +10,14 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	_ optional.Pipeliner = (*conn)(nil)
+	_ optional.Idler     = (*conn)(nil)
 )
 
 // Concurrent batches on one connection execute and complete in the order sent,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -86,13 +87,6 @@ func (l *Lane) ResendMayRun(ts *TokenState) bool {
 	return ts.acquire.resent && ts.acquire.Op.Kind == node.OpAcquire && ts.maySetLater()
 }
 
-// An idler is a Conn that can detect a disconnect while idle.
-type idler interface {
-	// Idle blocks until the connection fails and returns the error, or returns
-	// nil when ctx is done. Only Close may be called concurrently.
-	Idle(ctx context.Context) error
-}
-
 // idleWatchDelay is how long a connection must be idle before the lane starts
 // watching it for a disconnect.
 const idleWatchDelay = 20 * time.Millisecond
@@ -103,7 +97,7 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 	if limit <= 0 {
 		return false, context.Cause(ctx)
 	}
-	idle, watches := conn.(idler)
+	idle, watches := conn.(optional.Idler)
 	watches = watches && limit > idleWatchDelay && l.isQuiet()
 	if watches {
 		timer.Reset(idleWatchDelay)
@@ -126,7 +120,7 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 
 // waitWhileIdle continues waitForWork while also watching conn for a
 // disconnect.
-func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer) (woken bool, _ error) {
+func (l *Lane) waitWhileIdle(ctx context.Context, conn optional.Idler, timer clock.Timer) (woken bool, _ error) {
 	idling, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {

@@ -36,9 +36,9 @@ type Receiver interface {
 	Deliver(i int, reply *node.Reply, now clock.Instant)
 }
 
-// A timedReceiver is a Receiver that knows when its call was made. A lane that is behind
+// A TimedReceiver is a Receiver that knows when its call was made. A lane that is behind
 // drops only the calls of such receivers.
-type timedReceiver interface {
+type TimedReceiver interface {
 	Started() clock.Instant
 }
 

@@ -19,10 +19,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	_ optional.Pipeliner    = (*redisConn)(nil)
+	_ optional.Nudger       = (*redisConn)(nil)
+	_ optional.Idler        = (*redisConn)(nil)
+	_ optional.MoveReporter = (*redisNode)(nil)
 )
 
 // A failed Conn must not reconnect by itself. Its client ID would change, and
