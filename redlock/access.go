@@ -60,9 +60,9 @@ func (a access) TryAcquire(ctx context.Context, key string, limit time.Duration)
 
 func (a access) IsHung(d time.Duration) bool {
 	now := a.l.clock.Now()
-	votes, outage := a.l.nodeStatusWithin(d, now)
-	for i, v := range votes {
-		if v.Err != round.ErrNotAwaited && a.l.nodes.Silence(i, now) > 0 {
+	faults, outage := a.l.nodeFaults(d, now)
+	for i, fault := range faults {
+		if fault != nil && a.l.nodes.Silence(i, now) > 0 {
 			return outage
 		}
 	}

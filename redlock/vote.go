@@ -72,12 +72,6 @@ func (l *Locker) exportVotes(cast []round.Result) []Vote {
 	return votes
 }
 
-// uniformVotes returns the same vote and error for every node.
-func (l *Locker) uniformVotes(vote quorum.Vote, why error) []Vote {
-	cast := round.Result{Vote: vote, Reply: &Reply{Err: why}}
-	return l.exportVotes(slices.Repeat([]round.Result{cast}, l.nodes.Len()))
-}
-
 // longestValue returns the length of the longest value that a node has reported.
 func longestValue(votes []round.Result) (n int) {
 	for _, v := range votes {
