@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
@@ -78,49 +77,6 @@ func longestValue(votes []round.Result) (n int) {
 		n = max(n, len(v.Reply.Holder))
 	}
 	return n
-}
-
-// markQuarantined updates the votes of quarantined nodes that did not reply, so
-// that the error shows why they could not have counted.
-func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
-	for i := range votes {
-		var why *QuarantineError
-		if (votes[i].Err == round.ErrSilent || votes[i].Err == round.ErrNotAwaited) && errors.As(l.nodes.CannotVote(i, now), &why) {
-			votes[i].Err, votes[i].Quarantined = why, why.For
-		}
-	}
-}
-
-// discountDenials turns the denials of quarantined nodes into unknown votes if the
-// other nodes cannot form a quorum, and reports whether it changed a vote. Nobody
-// can acquire the key then, so such a node has probably seen a failed attempt, and
-// ErrHeld would hide the outage. Without Config.Strict, this applies only if the
-// quarantines alone rule out a quorum, whether or not the other nodes are reachable.
-func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool) {
-	var reasons [maxNodes]error
-	voters := 0
-	for i := range votes {
-		reasons[i] = l.nodes.CannotVote(i, now)
-		_, excluded := reasons[i].(*QuarantineError)
-		if l.cfg.Strict {
-			excluded = reasons[i] != nil
-		}
-		if !excluded {
-			voters++
-		}
-	}
-	if voters >= quorum.Majority(len(votes)) {
-		return false
-	}
-	for i := range votes {
-		if why, ok := reasons[i].(*QuarantineError); ok && votes[i].Vote == quorum.Denied {
-			votes[i].Vote = quorum.Unknown
-			votes[i].Err = why
-			votes[i].Quarantined = why.For
-			changed = true
-		}
-	}
-	return changed
 }
 
 // contendingVoters returns the nodes that could have granted a failed attempt. The set

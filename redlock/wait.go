@@ -166,17 +166,8 @@ func (l *Locker) checkLatency(ctx context.Context, key string) result {
 			return result{}
 		}
 	}
-	for i, v := range votes {
-		if v.Vote == quorum.Denied || v.Err == round.ErrNotAwaited {
-			votes[i] = Vote{Node: v.Node, Vote: quorum.Unsent, Err: errOthersTooSlow}
-		}
-	}
-	l.markQuarantined(votes, l.clock.Now())
-	cause := l.outcomeError(ctx, quorum.Short)
-	return result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, interrupted: cause != ErrNoQuorum}
+	return l.failedLatencyCheck(ctx, votes)
 }
-
-var errOthersTooSlow = errors.New("not asked for the lock because a majority of nodes does not reply in time")
 
 // areNodesTooSlow reports whether an attempt is unlikely to finish within NodeTimeout and
 // before ctx's deadline.
