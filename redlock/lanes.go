@@ -1,0 +1,67 @@
+package redlock
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/optional"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+)
+
+// laneConfig returns the settings for the lane of n, which is node i. It also routes the
+// node's own reports to Trace.Node, in order with those of the lane.
+func (c *core) laneConfig(i int, n Node, baseTimeout time.Duration) lane.Config {
+	cfg, name, hooks := c.cfg, n.String(), &pool{group: &c.group, limit: 1}
+	if r, ok := n.(optional.MoveReporter); ok {
+		r.OnFailedMove(func(why error) {
+			hooks.submit(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: true, Err: why}) })
+		})
+	}
+	config := lane.Config{
+		Clock:         c.clock,
+		Drift:         cfg.Drift,
+		CallerTimeout: baseTimeout,
+		RejectAfter:   max(2*baseTimeout, min(250*time.Millisecond, cfg.TTL/10)),
+		CloseAfter:    max(min(cfg.MaxTTL, 5*time.Second), 2*baseTimeout),
+
+		IsOutage: rediserr.IsClusterDown,
+
+		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
+		Changed: func(up bool, why error) {
+			c.recordFirstConnect(i, up)
+			if up {
+				c.listener.Restart(i)
+			}
+			now := c.clock.Now()
+			started := c.voters.NewQuarantine(i, now) // only a new connection starts one
+			noQuorum := started != nil && !c.nodes.CanFormQuorum(now)
+			hooks.submit(func() {
+				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})
+				c.trace.quarantined(name, started, noQuorum)
+			})
+		},
+	}
+	if cfg.Strict {
+		config.Verify = func(ctx context.Context, conn Conn) (Conn, error) { return c.verifyMarker(ctx, i, conn) }
+	}
+	return config
+}
+
+// recordFirstConnect records whether lane i's first connection attempt
+// succeeded. Later calls have no effect, because a ballot ignores repeated
+// votes.
+func (c *core) recordFirstConnect(i int, up bool) {
+	vote := quorum.Unsent
+	if up {
+		vote = quorum.Granted
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.firstConnects.Outcome()
+	if c.firstConnects.Cast(i, vote) != quorum.Open && before == quorum.Open {
+		close(c.ready)
+	}
+}
