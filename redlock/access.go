@@ -2,15 +2,12 @@ package redlock
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobcall"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
-	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 func init() {
@@ -82,32 +79,6 @@ func (a access) ForClaims(hold time.Duration) *Locker {
 	return derived
 }
 
-func (a access) Discard(key, token string) {
-	if l := a.l; l.beginLeaseCall() {
-		defer l.endCall()
-		l.nodes.Adopt(l.acquireOp(key, Token(token), l.clock.Now())).Undo()
-	}
-}
+func (a access) Discard(key, token string) { a.l.discard(key, Token(token)) }
 
-func (a access) WasFreed(ctx context.Context, held any) bool {
-	l, lease := a.l, held.(*Lease)
-	switch why := lease.endCause(); {
-	case errors.Is(why, errNotHeld):
-		return true
-	case errors.Is(why, ErrReleased):
-		return lease.awaitReleaseLoss() != nil
-	case !l.beginCall():
-		return false
-	}
-	defer l.endCall()
-	// An extension never shortens a TTL, so this one only checks the lock token.
-	outcome, _ := l.nodes.Start(round.Spec{
-		Op: lease.tracker.Op(OpExtend, time.Millisecond), Tracker: lease.tracker,
-		Start: l.clock.Now(), Timeout: l.nodeTimeout,
-	}).Wait(ctx)
-	if now := l.clock.Now(); outcome == quorum.Refused && !lease.isExpired(now) {
-		lease.markLost(now, errNotHeld, callNow)
-		return true
-	}
-	return false
-}
+func (a access) WasFreed(ctx context.Context, held any) bool { return a.l.wasFreed(ctx, held.(*Lease)) }
