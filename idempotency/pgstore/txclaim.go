@@ -24,12 +24,12 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	return &operationTx{driverTx: tx}, nil
 }
 
-func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
+func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
 		return nil, idempotency.Claim{}, err
 	}
-	claim, err := s.claimIn(ctx, tx, r, tombstone, overtime)
+	claim, err := s.claimIn(ctx, tx, r, tombstone, expiryGrace)
 	if claim.Outcome == idempotency.Replay && claim.marked {
 		replay, err := s.beginReplay(ctx, tx, r)
 		return replay, claim.Claim, err
@@ -48,7 +48,7 @@ type txClaim struct {
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
-func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, overtime func() time.Duration) (txClaim, error) {
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (txClaim, error) {
 	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
 	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
 	statement, args := s.stmts.claim, record
@@ -63,7 +63,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		}
 
 		// Read even if the advisory lock was taken: its holder may be another replay.
-		claim, err := s.readDuplicate(ctx, tx, r, overtime)
+		claim, err := s.readDuplicate(ctx, tx, r, expiryGrace)
 		if !errors.Is(err, idempotency.ErrNotFound) {
 			return claim, err
 		}
@@ -83,7 +83,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {
 			return txClaim{}, err
 		}
-		statement, args = s.stmts.claimExpired, append(record, micros(overtime()))
+		statement, args = s.stmts.claimExpired, append(record, micros(expiryGrace()))
 	}
 }
 
@@ -109,11 +109,11 @@ func firstAttempt(outcome idempotency.Outcome) txClaim {
 
 // readDuplicate restarts tx and interprets the key's committed record. READ COMMITTED shows the
 // latest record, and cannot abort SERIALIZABLE operations.
-func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, overtime func() time.Duration) (txClaim, error) {
+func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, expiryGrace func() time.Duration) (txClaim, error) {
 	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
 		return txClaim{}, err
 	}
-	got, now, err := s.read(ctx, tx, r.Key, overtime())
+	got, now, err := s.read(ctx, tx, r.Key, expiryGrace())
 	if err != nil {
 		return txClaim{}, err
 	}

@@ -38,9 +38,9 @@ const replaceExpired = `UPDATE SET (` + columns + `) =
 	excluded.holder, '', excluded.response, excluded.expires_at)
 WHERE r.expires_at <= clock_timestamp() - $7::bigint * interval '1 microsecond'`
 
-// pastOvertime is the condition of expired.sql that spares a record whose key contains $2 for $3
+// pastExpiryGrace is the condition of expired.sql that spares a record whose key contains $2 for $3
 // microseconds. A delayed duplicate may still need it.
-const pastOvertime = "(strpos(key, $2) = 0 OR expires_at <= now() - $3::bigint * interval '1 microsecond')"
+const pastExpiryGrace = "(strpos(key, $2) = 0 OR expires_at <= now() - $3::bigint * interval '1 microsecond')"
 
 // isolationClauses holds the SQL for each supported isolation level.
 var isolationClauses = map[sql.IsolationLevel]string{
@@ -92,6 +92,6 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		lockForReplay:   in(lockForReplay),
 		retainMarked:    in(retainMarked),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
-		expired:         in(expiredSource, "{unneeded}", pastOvertime),
+		expired:         in(expiredSource, "{unneeded}", pastExpiryGrace),
 	}
 }

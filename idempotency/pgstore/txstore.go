@@ -54,13 +54,13 @@ func (s *txStore) transact(ctx context.Context, timeouts string, f func(driverTx
 var errExpired = fmt.Errorf("%w: it has expired", idempotency.ErrNotFound)
 
 // read returns the row for k and the server's time, or [idempotency.ErrNotFound] or errExpired.
-// It extends the retention by overtime.
-func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, overtime time.Duration) (r row, now time.Time, err error) {
+// It extends the retention by expiryGrace.
+func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, expiryGrace time.Duration) (r row, now time.Time, err error) {
 	err = tx.queryRow(ctx, append(r.scanTargets(), &now), s.stmts.read, k.String())
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		err = idempotency.ErrNotFound
-	case err == nil && !r.expiresAt.Add(overtime).After(now):
+	case err == nil && !r.expiresAt.Add(expiryGrace).After(now):
 		err = errExpired
 	}
 	return r, now, err
@@ -92,10 +92,10 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 // windowedMark occurs in the stored key of every windowed record.
 var windowedMark = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
-func (s *txStore) DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error) {
+func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedMark, micros(overtime))
+		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedMark, micros(expiryGrace))
 		return err
 	})
 	return int(n), err

@@ -14,11 +14,11 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	// Claim begins a transaction and claims a key in it. It returns that transaction if the
 	// outcome is Created, and a [ReplayTx] if it is a Replay of a record that a standby may lack.
 	// Otherwise the Tx is nil, and the transaction has ended. A record that expired less than
-	// overtime() ago still counts, unless it has been deleted.
+	// expiryGrace() ago still counts, unless it has been deleted.
 	//
 	// The new record's response is tombstone, so that the key stays used if the operation commits
 	// the transaction itself.
-	Claim(ctx context.Context, r ClaimRequest, tombstone []byte, overtime func() time.Duration) (Tx, Claim, error)
+	Claim(ctx context.Context, r ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (Tx, Claim, error)
 
 	// Begin begins a transaction that has no record.
 	Begin(ctx context.Context) (Tx, error)
@@ -30,8 +30,8 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	Get(ctx context.Context, k Key) (Record, error)
 
 	// DeleteExpired deletes up to limit expired records and returns their number. It keeps a
-	// windowed record for overtime after its expiry.
-	DeleteExpired(ctx context.Context, limit int, overtime time.Duration) (int, error)
+	// windowed record for expiryGrace after its expiry.
+	DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error)
 }
 
 // A Tx is the open transaction of one execution. The Guard calls exactly one of Commit, Reject

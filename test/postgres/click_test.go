@@ -93,7 +93,7 @@ func TestTxGuardReplaysRecordThatExpiredDuringWait(t *testing.T) {
 	s.wantOrders(t, "", 1)
 }
 
-func TestTxGuardDeletesWindowedRecordOnlyAfterOvertime(t *testing.T) {
+func TestTxGuardDeletesWindowedRecordOnlyAfterExpiryGrace(t *testing.T) {
 	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
 		wantResponse(t, post(protect(t, s.guard(t, 1, pgstore.TxConfig{}), forClicks, s.createOrder), ""), 201, "")
 		for _, c := range []struct {
