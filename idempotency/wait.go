@@ -52,9 +52,9 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 		if room == nil {
 			return claim, err
 		}
-		seen := g.waitInRoom(ctx, waiting, room, r, c)
-		if seen.claim.Outcome == InProgress || seen.fingerprint == r.Fingerprint {
-			return seen.claim, nil
+		result := g.waitInRoom(ctx, waiting, room, r, c)
+		if result.claim.Outcome == InProgress || result.fingerprint == r.Fingerprint {
+			return result.claim, nil
 		}
 	}
 }
@@ -84,12 +84,12 @@ func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer
 	if err != nil || claim.Outcome != InProgress {
 		return nil, claim, err
 	}
-	return g.rooms.join(id, sighting{claim: claim, fingerprint: r.Fingerprint, sent: sent}), Claim{}, nil
+	return g.rooms.join(id, pollResult{claim: claim, fingerprint: r.Fingerprint, sent: sent}), Claim{}, nil
 }
 
 // waitInRoom waits until the caller owns the key, room is settled or waiting is done. It then
 // leaves the room.
-func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) sighting {
+func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	defer g.rooms.leave(room)
 	select {
 	case room.turn <- struct{}{}:
@@ -105,7 +105,7 @@ func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Reque
 type pollKey struct{}
 
 // poll implements waitInRoom for the member that holds room.turn.
-func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) sighting {
+func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	for {
 		last := room.latest()
 		if last.claim.Outcome != InProgress {
@@ -127,7 +127,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 
 		owner := claim.grantsOwnership()
 		vanished := g.mayHaveVanished(last, claim, room.polled)
-		own := sighting{claim: claim, fingerprint: r.Fingerprint, sent: sent}
+		own := pollResult{claim: claim, fingerprint: r.Fingerprint, sent: sent}
 		next := own
 		switch {
 		case vanished:

@@ -23,11 +23,11 @@ type waitRoom struct {
 	turn   chan struct{} // full while a member polls
 	polled clock.Instant // when the latest claim ended; guarded by turn
 
-	seen    atomic.Pointer[sighting]
-	settled chan struct{} // closed once seen shows no running execution
+	result  atomic.Pointer[pollResult]
+	settled chan struct{} // closed once result shows no running execution
 }
 
-func (r *waitRoom) latest() sighting { return *r.seen.Load() }
+func (r *waitRoom) latest() pollResult { return *r.result.Load() }
 
 // waitRooms holds the rooms that have members and are not settled.
 type waitRooms struct {
@@ -65,7 +65,7 @@ func (w *waitRooms) joinOpen(id roomID) *waitRoom {
 }
 
 // join joins the room for id. If there is none, it opens one that starts from s.
-func (w *waitRooms) join(id roomID, s sighting) *waitRoom {
+func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.open == nil {
@@ -74,7 +74,7 @@ func (w *waitRooms) join(id roomID, s sighting) *waitRoom {
 	room := w.open[id]
 	if room == nil {
 		room = &waitRoom{id: id, turn: make(chan struct{}, 1), polled: s.sent, settled: make(chan struct{})}
-		room.seen.Store(&s)
+		room.result.Store(&s)
 		w.open[id] = room
 	}
 	room.members++
@@ -90,12 +90,12 @@ func (w *waitRooms) leave(room *waitRoom) {
 	}
 }
 
-// publish makes s the latest sighting of room, and settles the room unless an execution is running.
+// publish makes s the latest pollResult of room, and settles the room unless an execution is running.
 // The caller must hold room.turn.
-func (w *waitRooms) publish(room *waitRoom, s sighting) {
+func (w *waitRooms) publish(room *waitRoom, s pollResult) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	room.seen.Store(&s)
+	room.result.Store(&s)
 	if s.claim.Outcome != InProgress {
 		delete(w.open, room.id)
 		close(room.settled)

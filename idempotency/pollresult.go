@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// A sighting is what a claim showed about the execution that duplicates wait for.
-type sighting struct {
+// A pollResult is what a claim showed about the execution that duplicates wait for.
+type pollResult struct {
 	claim       Claim
 	fingerprint fingerprint.Print // of the request that the claim answers
 	sent        clock.Instant     // just before the claim was sent
@@ -16,7 +16,7 @@ type sighting struct {
 }
 
 // pause returns the time to leave between two claims.
-func (s sighting) pause() time.Duration {
+func (s pollResult) pause() time.Duration {
 	if s.interrupted {
 		return failedPollInterval
 	}
@@ -26,7 +26,7 @@ func (s sighting) pause() time.Duration {
 // mayHaveVanished reports whether the record in last is gone, according to a claim that was
 // answered at now, and may have expired or been lost. Only a record that its owner removed proves
 // that the execution had no effect.
-func (g *Guard) mayHaveVanished(last sighting, claim Claim, now clock.Instant) bool {
+func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant) bool {
 	before, after := last.claim.Record, claim.Record
 	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
 	recreated := !after.StartedAt.Equal(before.StartedAt)
