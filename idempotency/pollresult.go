@@ -12,12 +12,12 @@ type pollResult struct {
 	claim       Claim
 	fingerprint fingerprint.Print // of the request that the claim answers
 	sent        clock.Instant     // just before the claim was sent
-	interrupted bool              // a later claim failed
+	pollFailed  bool              // a later claim failed
 }
 
 // pause returns the time to leave between two claims.
 func (s pollResult) pause() time.Duration {
-	if s.interrupted {
+	if s.pollFailed {
 		return failedPollInterval
 	}
 	return pollInterval
@@ -41,7 +41,7 @@ func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant)
 		return now.Upper(last.sent) >= lifetime
 	}
 	sinceRenewal := g.config.Lease - last.claim.Left + now.Upper(last.sent)
-	return last.interrupted || sinceRenewal >= lifetime
+	return last.pollFailed || sinceRenewal >= lifetime
 }
 
 // vanishedClaim returns the answer for the duplicates of an execution whose record has vanished.

@@ -120,7 +120,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 		room.polled = g.config.Clock.Now()
 		if err != nil {
 			c.release(waiting)
-			last.interrupted = true
+			last.pollFailed = true
 			g.rooms.publish(room, last)
 			continue
 		}
