@@ -89,13 +89,13 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	})
 }
 
-// windowedMark occurs in the stored key of every windowed record.
-var windowedMark = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
+// windowedKeyPart occurs in the stored key of every windowed record.
+var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
 func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedMark, micros(expiryGrace))
+		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedKeyPart, micros(expiryGrace))
 		return err
 	})
 	return int(n), err
