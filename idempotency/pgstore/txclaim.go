@@ -30,7 +30,7 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 		return nil, idempotency.Claim{}, err
 	}
 	claim, err := s.claimIn(ctx, tx, r, tombstone, expiryGrace)
-	if claim.Outcome == idempotency.Replay && claim.marked {
+	if claim.Outcome == idempotency.Replay && claim.needsStandby {
 		replay, err := s.beginReplay(ctx, tx, r)
 		return replay, claim.Claim, err
 	}
@@ -44,7 +44,7 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 // A txClaim is the result of claimIn.
 type txClaim struct {
 	idempotency.Claim
-	marked bool // the record has synchronousMark
+	needsStandby bool // the record has synchronousMark
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
@@ -128,7 +128,7 @@ func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.
 			claim.Record.Reason = "the lease of a guard that is not transactional expired"
 		}
 	}
-	return txClaim{Claim: claim, marked: got.takenOver.String == synchronousMark}, nil
+	return txClaim{Claim: claim, needsStandby: got.takenOver.String == synchronousMark}, nil
 }
 
 // interruptedRetry is the delay suggested to a retry that finds an interrupted record. It equals
