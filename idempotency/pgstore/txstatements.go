@@ -57,8 +57,8 @@ func restartAt(level sql.IsolationLevel) string {
 	return "ROLLBACK; BEGIN" + isolationClauses[level] + ";\n"
 }
 
-// limitTo returns a statement that shortens the transaction's timeouts to d.
-func limitTo(d time.Duration) string {
+// timeoutsSQL returns a statement that shortens the transaction's timeouts to d.
+func timeoutsSQL(d time.Duration) string {
 	millis := min((micros(d)+999)/1000, math.MaxInt32) // the server's maximum
 	return strings.ReplaceAll(timeoutsSource, "{timeout}", strconv.FormatInt(millis, 10)+"ms")
 }
@@ -76,7 +76,7 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 	if mayMark {
 		mark = setMark
 	}
-	timeouts := limitTo(execTimeout)
+	timeouts := timeoutsSQL(execTimeout)
 	tryLock := "pg_try_advisory_xact_lock(hashtextextended($1::text, " + strconv.FormatInt(oid, 10) + "))"
 	in := func(source string, more ...string) string {
 		return strings.NewReplacer(append(more, "{table}", table, "{columns}", columns,
