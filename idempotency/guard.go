@@ -25,9 +25,9 @@ type Guard struct {
 	config  Config
 
 	// Package httpguard sets these on copies of a Guard, called views.
-	servesHTTP bool          // true in every view
-	wait       time.Duration // see withWait
-	windowed   bool          // records are identified by content; see withWindow
+	servesHTTP    bool          // true in every view
+	duplicateWait time.Duration // see withWait
+	windowed      bool          // records are identified by content; see withWindow
 
 	*guardState
 }

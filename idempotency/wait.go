@@ -28,20 +28,20 @@ const (
 func (g *Guard) withWait(d time.Duration) *Guard {
 	view := *g
 	view.servesHTTP = true
-	view.wait = d
+	view.duplicateWait = d
 	return &view
 }
 
-// claimOrWait claims the key of r. If another execution is running, it waits up to g.wait for a
+// claimOrWait claims the key of r. If another execution is running, it waits up to g.duplicateWait for a
 // different outcome. It keeps waiting if the store fails, so a known duplicate never runs degraded.
 func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, error) {
-	if g.wait == 0 {
+	if g.duplicateWait == 0 {
 		if g.windowed {
 			return claimWithGrace(ctx, c)
 		}
 		return c.claim(ctx)
 	}
-	waiting, cancel := context.WithTimeout(ctx, g.wait)
+	waiting, cancel := context.WithTimeout(ctx, g.duplicateWait)
 	defer cancel()
 	id := roomID{key: r.Key}
 	if g.txStore == nil { // a transaction hides its fingerprint until it commits
