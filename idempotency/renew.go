@@ -17,10 +17,10 @@ type renewer struct {
 	ex    *Execution
 	end   context.CancelCauseFunc // cancels the execution's context
 
-	begun clock.Instant // when the execution started
-	held  clock.Instant // just before the last successful claim or renewal was sent
-	tried clock.Instant // when a renewal was last tried
-	err   error         // why the last renewal failed, or nil
+	begun     clock.Instant // when the execution started
+	renewedAt clock.Instant // just before the last successful claim or renewal was sent
+	triedAt   clock.Instant // when a renewal was last tried
+	err       error         // why the last renewal failed, or nil
 }
 
 // startRenewal starts renewing ex's lease. The claimed argument is a time at or
@@ -30,7 +30,7 @@ type renewer struct {
 func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
 	run, end := context.WithCancelCause(ctx)
 	work, done := context.WithCancel(ctx)
-	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), held: claimed, tried: claimed}
+	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), renewedAt: claimed, triedAt: claimed}
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		defer func() { // the caller cannot recover a panic in this goroutine
@@ -92,8 +92,8 @@ func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 		every = c.Lease / 12
 	}
 	untilTimeout := c.ExecTimeout - now.Lower(r.begun)
-	untilLapse := c.Lease - leaseMargin(c.Lease) - now.Upper(r.held)
-	untilRenewal := every - now.Lower(r.tried)
+	untilLapse := c.Lease - leaseMargin(c.Lease) - now.Upper(r.renewedAt)
+	untilRenewal := every - now.Lower(r.triedAt)
 	switch {
 	case untilTimeout <= 0:
 		return timeout, 0
@@ -113,15 +113,15 @@ func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 func (r *renewer) renew(ctx context.Context) error {
 	c := &r.guard.config
 	sent := c.Clock.Now()
-	r.tried = sent
-	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.held))}
+	r.triedAt = sent
+	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.renewedAt))}
 	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
 		return r.guard.store.Renew(ctx, RenewRequest{r.ex.record, r.ex.owner, c.Lease, c.Retention})
 	})
 	r.err = err
 	switch {
 	case err == nil:
-		r.held = sent
+		r.renewedAt = sent
 	case isDefinite(err):
 		return err
 	}
