@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// gracePeriod returns how long to keep waiting for a store call after the
+// replyGrace returns how long to keep waiting for a store call after the
 // call's context is done. The period is long enough for a store that honors
 // contexts to return its own result, and short compared with leaseMargin.
-func (g *Guard) gracePeriod() time.Duration {
+func (g *Guard) replyGrace() time.Duration {
 	return min(50*time.Millisecond, leaseMargin(g.config.Lease)/2)
 }
 
@@ -31,7 +31,7 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 		return res.propagate()
 	case <-ctx.Done():
 	}
-	t := g.config.Clock.NewTimer(g.gracePeriod())
+	t := g.config.Clock.NewTimer(g.replyGrace())
 	defer t.Stop()
 	select {
 	case res := <-results:

@@ -80,7 +80,7 @@ func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
 	once := retryPolicy{1, g.config.StoreTimeout / 4}
 	if ctx.Err() != nil {
 		abandonCtx = detached
-		once = retryPolicy{1, g.gracePeriod()}
+		once = retryPolicy{1, g.replyGrace()}
 	}
 	err := g.abandon(abandonCtx, ex, once)
 	if err != nil && !isDefinite(err) && ctx.Err() != nil {
