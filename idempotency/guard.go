@@ -267,8 +267,8 @@ type claimer interface {
 	// claim tries to claim the key with a new owner token.
 	claim(ctx context.Context) (Claim, error)
 
-	// release undoes the latest claim, which made the caller the owner or failed.
-	release(ctx context.Context)
+	// undoClaim undoes the latest claim, which made the caller the owner or failed.
+	undoClaim(ctx context.Context)
 }
 
 // claimAndTrace claims the key of r, and reports the final outcome to the Claimed hook.
@@ -276,7 +276,7 @@ func (g *Guard) claimAndTrace(ctx context.Context, r Request, c claimer) (Claim,
 	returned := false
 	defer func() {
 		if !returned { // a hook or the store panicked, so the operation will not run
-			c.release(ctx)
+			c.undoClaim(ctx)
 		}
 	}()
 	claim, err := g.claimOrWait(ctx, r, c)

@@ -31,7 +31,7 @@ func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 			ex.Degraded = true
 			return g.run(ctx, ex, c.claimed, fn)
 		}
-		c.release(ctx)
+		c.undoClaim(ctx)
 		return Result{}, Info{StoreErr: err}, err
 	}
 	if !claim.grantsOwnership() {
@@ -57,7 +57,7 @@ func (c *leaseCall) claim(ctx context.Context) (Claim, error) {
 	return claim, err
 }
 
-func (c *leaseCall) release(ctx context.Context) {
+func (c *leaseCall) undoClaim(ctx context.Context) {
 	if c.ex != nil {
 		c.guard.abandonUncertainClaim(ctx, c.ex)
 	}

@@ -119,7 +119,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 		claim, err := claimWithGrace(context.WithValue(waiting, pollKey{}, true), c)
 		room.polled = g.config.Clock.Now()
 		if err != nil {
-			c.release(waiting)
+			c.undoClaim(waiting)
 			last.pollFailed = true
 			g.rooms.publish(room, last)
 			continue
@@ -142,7 +142,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 		if !vanished && ctx.Err() == nil {
 			return own
 		}
-		c.release(ctx)
+		c.undoClaim(ctx)
 	}
 }
 
