@@ -92,8 +92,8 @@ func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer
 func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	defer g.rooms.leave(room)
 	select {
-	case room.turn <- struct{}{}:
-		defer func() { <-room.turn }()
+	case room.pollLock <- struct{}{}:
+		defer func() { <-room.pollLock }()
 		return g.poll(ctx, waiting, room, r, c)
 	case <-room.settled:
 	case <-waiting.Done():
@@ -104,7 +104,7 @@ func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Reque
 // pollKey marks the context of a claim that poll makes.
 type pollKey struct{}
 
-// poll implements waitInRoom for the member that holds room.turn.
+// poll implements waitInRoom for the member that holds room.pollLock.
 func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	for {
 		last := room.latest()

@@ -20,8 +20,8 @@ type waitRoom struct {
 	id      roomID
 	members int // guarded by waitRooms.mu
 
-	turn   chan struct{} // full while a member polls
-	polled clock.Instant // when the latest claim ended; guarded by turn
+	pollLock chan struct{} // full while a member polls
+	polled   clock.Instant // when the latest claim ended; guarded by pollLock
 
 	result  atomic.Pointer[pollResult]
 	settled chan struct{} // closed once result shows no running execution
@@ -73,7 +73,7 @@ func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	}
 	room := w.open[id]
 	if room == nil {
-		room = &waitRoom{id: id, turn: make(chan struct{}, 1), polled: s.sent, settled: make(chan struct{})}
+		room = &waitRoom{id: id, pollLock: make(chan struct{}, 1), polled: s.sent, settled: make(chan struct{})}
 		room.result.Store(&s)
 		w.open[id] = room
 	}
@@ -91,7 +91,7 @@ func (w *waitRooms) leave(room *waitRoom) {
 }
 
 // publish makes s the latest pollResult of room, and settles the room unless an execution is running.
-// The caller must hold room.turn.
+// The caller must hold room.pollLock.
 func (w *waitRooms) publish(room *waitRoom, s pollResult) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
