@@ -95,7 +95,7 @@ func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Reque
 	case room.pollLock <- struct{}{}:
 		defer func() { <-room.pollLock }()
 		return g.poll(ctx, waiting, room, r, c)
-	case <-room.settled:
+	case <-room.decided:
 	case <-waiting.Done():
 	}
 	return room.latest()

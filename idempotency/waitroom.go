@@ -24,7 +24,7 @@ type waitRoom struct {
 	polled   clock.Instant // when the latest claim ended; guarded by pollLock
 
 	result  atomic.Pointer[pollResult]
-	settled chan struct{} // closed once result shows no running execution
+	decided chan struct{} // closed once result shows no running execution
 }
 
 func (r *waitRoom) latest() pollResult { return *r.result.Load() }
@@ -73,7 +73,7 @@ func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	}
 	room := w.open[id]
 	if room == nil {
-		room = &waitRoom{id: id, pollLock: make(chan struct{}, 1), polled: s.sent, settled: make(chan struct{})}
+		room = &waitRoom{id: id, pollLock: make(chan struct{}, 1), polled: s.sent, decided: make(chan struct{})}
 		room.result.Store(&s)
 		w.open[id] = room
 	}
@@ -98,6 +98,6 @@ func (w *waitRooms) publish(room *waitRoom, s pollResult) {
 	room.result.Store(&s)
 	if s.claim.Outcome != InProgress {
 		delete(w.open, room.id)
-		close(room.settled)
+		close(room.decided)
 	}
 }

@@ -201,8 +201,8 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 		case err != nil:
 			return idempotency.Claim{}, addRemedy(err)
 		}
-		c, settled := claimFromRow(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
-		if settled {
+		c, final := claimFromRow(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
+		if final {
 			return c, nil
 		}
 		last = c

@@ -119,8 +119,8 @@ func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.
 	}
 	stored := fingerprint.Print(got.fingerprint)
 	same := stored == r.Fingerprint || slices.Contains(r.Alternates, stored)
-	claim, settled := claimFromRow(r.Key, got, now, false, same)
-	if !settled {
+	claim, final := claimFromRow(r.Key, got, now, false, same)
+	if !final {
 		// A guard with a lease was interrupted. Its effects are not tied to its record, so
 		// only a Reconciler or an operator can tell whether they happened.
 		claim.Outcome, claim.Left = idempotency.Undecided, interruptedRetry
