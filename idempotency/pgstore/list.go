@@ -49,7 +49,7 @@ func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter
 	defer rows.Close()
 	for rows.Next() {
 		var name string
-		var r row
+		var r recordRow
 		if err := rows.Scan(append([]any{&name}, r.scanTargets()...)...); err != nil {
 			return nil, nil, err
 		}

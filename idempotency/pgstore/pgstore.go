@@ -136,8 +136,8 @@ func New(db *sql.DB, c Config) (*Store, error) {
 // semicolon must be configured to send it whole.
 func (s *Store) Schema() string { return s.stmts.schema }
 
-// row holds the columns of one record.
-type row struct {
+// recordRow holds the columns of one record.
+type recordRow struct {
 	fingerprint, state, owner, holder, reason string
 	leaseUntil, startedAt, expiresAt          time.Time
 	attempt                                   int64
@@ -146,14 +146,14 @@ type row struct {
 }
 
 // scanTargets returns the arguments for Scan, in column order.
-func (r *row) scanTargets() []any {
+func (r *recordRow) scanTargets() []any {
 	return []any{
 		&r.fingerprint, &r.state, &r.owner, &r.leaseUntil, &r.attempt, &r.startedAt, &r.takenOver,
 		&r.holder, &r.reason, &r.response, &r.expiresAt,
 	}
 }
 
-func (r *row) toRecord(k idempotency.Key) idempotency.Record {
+func (r *recordRow) toRecord(k idempotency.Key) idempotency.Record {
 	rec := idempotency.Record{
 		Key: k, Fingerprint: fingerprint.Print(r.fingerprint), State: parseState(r.state), Attempt: r.attempt,
 		Holder: r.holder, Reason: r.reason, StartedAt: r.startedAt, LeaseUntil: r.leaseUntil, ExpiresAt: r.expiresAt,
@@ -190,7 +190,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	var last idempotency.Claim
 	for range maxAttempts {
 		var claimed bool
-		var got row
+		var got recordRow
 		var now time.Time
 		err := s.db.QueryRowContext(ctx, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
 			micros(r.Lease), micros(r.Retention), formatArray(prints),
@@ -216,7 +216,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 // final. If the row shows an expired lease but the statement did not claim it,
 // another owner took it over after the statement began. The row is then out of
 // date, and the result is not final.
-func claimFromRow(k idempotency.Key, r row, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
+func claimFromRow(k idempotency.Key, r recordRow, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
 	c := idempotency.Claim{
 		Record: r.toRecord(k), Age: max(0, now.Sub(r.startedAt)), Left: max(0, r.leaseUntil.Sub(now)),
 	}
@@ -268,7 +268,7 @@ func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) e
 
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
-	var r row
+	var r recordRow
 	err := s.db.QueryRowContext(ctx, s.stmts.get, k.String()).Scan(r.scanTargets()...)
 	if errors.Is(err, sql.ErrNoRows) {
 		return idempotency.Record{}, idempotency.ErrNotFound

@@ -55,7 +55,7 @@ var errExpired = fmt.Errorf("%w: it has expired", idempotency.ErrNotFound)
 
 // read returns the row for k and the server's time, or [idempotency.ErrNotFound] or errExpired.
 // It extends the retention by expiryGrace.
-func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, expiryGrace time.Duration) (r row, now time.Time, err error) {
+func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, expiryGrace time.Duration) (r recordRow, now time.Time, err error) {
 	err = tx.queryRow(ctx, append(r.scanTargets(), &now), s.stmts.read, k.String())
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
@@ -67,7 +67,7 @@ func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, expi
 }
 
 func (s *txStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
-	var r row
+	var r recordRow
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
 		r, _, err = s.read(ctx, tx, k, 0)
 		return err
