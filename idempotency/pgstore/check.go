@@ -17,11 +17,14 @@ const minVersion = 120000
 
 // serverInfo holds the result of check.sql.
 type serverInfo struct {
-	version                                                    int
-	standby                                                    bool
-	readOnly, isolation, commit, fsync, fullPages, path, names string
-	standbys                                                   int
-	table                                                      string // pg_class.relpersistence, or "" if the table does not exist
+	version                                       int // server_version_num
+	isStandby                                     bool
+	readOnly                                      string // the setting transaction_read_only
+	isolation                                     string // the setting default_transaction_isolation
+	syncCommit, fsync, fullPageWrites, searchPath string // the server's settings, as text
+	standbyCount                                  int    // connected standbys, without backups and logical subscribers
+	standbyNames                                  string // the setting synchronous_standby_names
+	persistence                                   string // the table's pg_class.relpersistence, or "" if it does not exist
 }
 
 // Check verifies that the database can store records reliably. The returned
@@ -45,12 +48,12 @@ type serverInfo struct {
 // This detects missing privileges.
 func (s *Store) Check(ctx context.Context) error {
 	var f serverInfo
-	err := s.db.QueryRowContext(ctx, s.stmts.check).Scan(&f.version, &f.standby, &f.readOnly,
-		&f.isolation, &f.commit, &f.fsync, &f.fullPages, &f.path, &f.standbys, &f.names, &f.table)
+	err := s.db.QueryRowContext(ctx, s.stmts.check).Scan(&f.version, &f.isStandby, &f.readOnly, &f.isolation,
+		&f.syncCommit, &f.fsync, &f.fullPageWrites, &f.searchPath, &f.standbyCount, &f.standbyNames, &f.persistence)
 	if err != nil {
 		return addRemedy(err)
 	}
-	writable := !f.standby && f.readOnly == "off" && f.table != ""
+	writable := !f.isStandby && f.readOnly == "off" && f.persistence != ""
 	return errors.Join(append(f.validate(s.stmts.table), s.checkDriver(ctx, writable))...)
 }
 
@@ -85,16 +88,16 @@ func (f serverInfo) validate(table string) (errs []error) {
 		}
 	}
 	reportIf(f.version < minVersion, "pgstore: server_version_num is %d: want %d or later", f.version, minVersion)
-	reportIf(f.standby, "pgstore: server cannot accept writes because it is a standby: connect to the primary")
-	reportIf(!f.standby && f.readOnly != "off", "pgstore: transactions are read-only: set default_transaction_read_only to off for this user and database")
+	reportIf(f.isStandby, "pgstore: server cannot accept writes because it is a standby: connect to the primary")
+	reportIf(!f.isStandby && f.readOnly != "off", "pgstore: transactions are read-only: set default_transaction_read_only to off for this user and database")
 	reportIf(f.isolation != "read committed", "pgstore: default_transaction_isolation is %q: concurrent claims would fail; set it to read committed", f.isolation)
-	reportIf(f.commit == "off", "pgstore: synchronous_commit is off: a crash can lose records; set it to on")
+	reportIf(f.syncCommit == "off", "pgstore: synchronous_commit is off: a crash can lose records; set it to on")
 	reportIf(f.fsync != "on", "pgstore: fsync is %s: a crash can lose records or corrupt the database; set it to on", f.fsync)
-	reportIf(f.fullPages != "on", "pgstore: full_page_writes is %s: a crash can corrupt the database; set it to on", f.fullPages)
-	reportIf(f.standbys > 0 && f.names == "", "pgstore: server has %d standby(s) but synchronous_standby_names is empty: a failover can lose recent records", f.standbys)
-	reportIf(f.standbys > 0 && f.names != "" && f.commit == "local", "pgstore: synchronous_commit is local: a failover can lose recent records; set it to on")
-	reportIf(f.table == "", "pgstore: table %s not found (search_path is %s): create it with Store.Schema, or include its schema in Config.Table", table, f.path)
-	reportIf(f.table == "u", "pgstore: table %s is unlogged: a crash deletes all records; run ALTER TABLE … SET LOGGED", table)
+	reportIf(f.fullPageWrites != "on", "pgstore: full_page_writes is %s: a crash can corrupt the database; set it to on", f.fullPageWrites)
+	reportIf(f.standbyCount > 0 && f.standbyNames == "", "pgstore: server has %d standby(s) but synchronous_standby_names is empty: a failover can lose recent records", f.standbyCount)
+	reportIf(f.standbyCount > 0 && f.standbyNames != "" && f.syncCommit == "local", "pgstore: synchronous_commit is local: a failover can lose recent records; set it to on")
+	reportIf(f.persistence == "", "pgstore: table %s not found (search_path is %s): create it with Store.Schema, or include its schema in Config.Table", table, f.searchPath)
+	reportIf(f.persistence == "u", "pgstore: table %s is unlogged: a crash deletes all records; run ALTER TABLE … SET LOGGED", table)
 	return errs
 }
 
