@@ -136,7 +136,7 @@ func resolveArgs(r idempotency.Resolution) []any {
 // Call it periodically with a limit such as 1,000, and repeat until it deletes
 // fewer than limit records. Multiple processes may call it concurrently.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.db.ExecContext(ctx, s.stmts.expired, limit)
+	result, err := s.db.ExecContext(ctx, s.stmts.deleteExpired, limit)
 	if err != nil {
 		return 0, addRemedy(err)
 	}

@@ -39,8 +39,8 @@ const columns = "fingerprint, state, owner, lease_until, attempt, started_at, ta
 
 // statements holds a Store's SQL, with the table name substituted.
 type statements struct {
-	table                                                                                                      string // quoted
-	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, expired, check string
+	table                                                                                                            string // quoted
+	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, deleteExpired, check string
 }
 
 // buildStatements returns the statements for table. Its error continues a
@@ -71,7 +71,7 @@ func buildStatements(table string) (statements, error) {
 		schema: in(schemaSource, "{schema}", schemaExpr, "{name}", quoted),
 		claim:  in(claimSource), renew: in(renewSource), complete: in(completeSource),
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),
-		resolve: in(resolveSource, "{unknown}", "state = 'UNKNOWN'"), get: in(getSource), expired: in(expiredSource, "{unneeded}", "true"),
+		resolve: in(resolveSource, "{unknown}", "state = 'UNKNOWN'"), get: in(getSource), deleteExpired: in(expiredSource, "{unneeded}", "true"),
 		list: in(listSource, "{only}", "true"),
 		// Repeat the partial index's predicate so that the planner can use the
 		// index.

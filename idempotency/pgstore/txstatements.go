@@ -65,7 +65,7 @@ func timeoutsSQL(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, retainMarked, resolve, expired string
+	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, retainMarked, resolve, deleteExpired string
 }
 
 // buildTxStatements takes the table's qualified name, because an operation may change its
@@ -92,6 +92,6 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		lockForReplay:   in(lockForReplay),
 		retainMarked:    in(retainMarked),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
-		expired:         in(expiredSource, "{unneeded}", pastExpiryGrace),
+		deleteExpired:   in(expiredSource, "{unneeded}", pastExpiryGrace),
 	}
 }

@@ -95,7 +95,7 @@ var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.Wind
 func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.expired, limit, windowedKeyPart, micros(expiryGrace))
+		n, err = tx.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(expiryGrace))
 		return err
 	})
 	return int(n), err
