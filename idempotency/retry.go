@@ -37,14 +37,14 @@ func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p 
 		if try < p.tries {
 			left /= 2 // leave time for the remaining tries if the reply is lost
 		}
-		answer, err := awaitWithTimeout(ctx, g, left, call)
+		reply, err := awaitWithTimeout(ctx, g, left, call)
 		if err != nil && !isDefinite(err) && try < p.tries &&
 			g.config.Clock.Now().Lower(begun)+pause < p.timeout && clock.Sleep(ctx, g.config.Clock, pause) == nil {
 			pause *= 4
 			continue
 		}
 		g.config.Trace.called(ctx, operation, name, try, g.config.Clock.Now().Lower(begun), err)
-		return answer, storeCallError(ctx, name, err)
+		return reply, storeCallError(ctx, name, err)
 	}
 }
 
@@ -68,8 +68,8 @@ func awaitWithTimeout[T any](ctx context.Context, g *Guard, d time.Duration, cal
 // isDefinite reports whether err is a reply from the store, as opposed to a failure
 // to get one.
 func isDefinite(err error) bool {
-	for _, answer := range []error{ErrLeaseLost, ErrNotFound, ErrNotUnknown, ErrInvalid} {
-		if errors.Is(err, answer) {
+	for _, reply := range []error{ErrLeaseLost, ErrNotFound, ErrNotUnknown, ErrInvalid} {
+		if errors.Is(err, reply) {
 			return true
 		}
 	}

@@ -110,11 +110,11 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	for _, print := range r.Alternates {
 		args = append(args, string(print))
 	}
-	answer, err := s.runScript(ctx, claimScript, r.Key, args...).Slice()
+	reply, err := s.runScript(ctx, claimScript, r.Key, args...).Slice()
 	if err != nil {
 		return idempotency.Claim{}, err
 	}
-	return readClaim(r.Key, answer)
+	return readClaim(r.Key, reply)
 }
 
 // Renew implements [idempotency.Store].
@@ -157,14 +157,14 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
-	answer, err := s.runScript(ctx, getScript, k).Slice()
+	reply, err := s.runScript(ctx, getScript, k).Slice()
 	if err != nil {
 		return idempotency.Record{}, err
 	}
-	if len(answer) == 0 {
+	if len(reply) == 0 {
 		return idempotency.Record{}, idempotency.ErrNotFound
 	}
-	record, _, err := readRecord(k, answer)
+	record, _, err := readRecord(k, reply)
 	return record, err
 }
 
@@ -183,19 +183,19 @@ func millis(d time.Duration) int64 {
 	return int64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-func readClaim(k idempotency.Key, answer []any) (idempotency.Claim, error) {
-	if len(answer) < 2 {
-		return idempotency.Claim{}, malformedReplyError(answer)
+func readClaim(k idempotency.Key, reply []any) (idempotency.Claim, error) {
+	if len(reply) < 2 {
+		return idempotency.Claim{}, malformedReplyError(reply)
 	}
-	code, ok := answer[0].(int64)
+	code, ok := reply[0].(int64)
 	outcome := idempotency.Outcome(code)
 	switch {
 	case !ok || code < 0 || outcome > idempotency.Undecided:
-		return idempotency.Claim{}, malformedReplyError(answer)
+		return idempotency.Claim{}, malformedReplyError(reply)
 	case outcome == idempotency.Mismatch:
 		return idempotency.Claim{Outcome: outcome}, nil
 	}
-	record, now, err := readRecord(k, answer[2:])
+	record, now, err := readRecord(k, reply[2:])
 	return idempotency.Claim{
 		Outcome: outcome, Record: record, Age: max(0, now.Sub(record.StartedAt)), Left: max(0, record.LeaseUntil.Sub(now)),
 	}, err
@@ -207,12 +207,12 @@ var states = map[string]idempotency.State{
 
 // readRecord parses the record and the server's time from a reply of claim.lua
 // or get.lua.
-func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time, error) {
-	if len(answer) != 10 {
-		return idempotency.Record{}, time.Time{}, malformedReplyError(answer)
+func readRecord(k idempotency.Key, reply []any) (idempotency.Record, time.Time, error) {
+	if len(reply) != 10 {
+		return idempotency.Record{}, time.Time{}, malformedReplyError(reply)
 	}
 	texts, numbers := map[int]string{}, map[int]int64{}
-	for i, a := range answer {
+	for i, a := range reply {
 		switch a := a.(type) {
 		case string:
 			texts[i] = a
@@ -222,7 +222,7 @@ func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time,
 	}
 	state := states[texts[0]]
 	if state == 0 || len(texts) != 5 || len(numbers) != 5 {
-		return idempotency.Record{}, time.Time{}, malformedReplyError(answer)
+		return idempotency.Record{}, time.Time{}, malformedReplyError(reply)
 	}
 	now := time.UnixMilli(numbers[7])
 	r := idempotency.Record{
@@ -238,8 +238,8 @@ func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time,
 	return r, now, nil
 }
 
-func malformedReplyError(answer []any) error {
-	return fmt.Errorf("redisstore: malformed script reply (%d elements)", len(answer))
+func malformedReplyError(reply []any) error {
+	return fmt.Errorf("redisstore: malformed script reply (%d elements)", len(reply))
 }
 
 // parseKey returns the record key for the Redis key name, and whether name belongs
