@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // A Guard executes operations once per key and replays their results. Create
@@ -259,43 +258,5 @@ func newInProgressError(c Claim) *InProgressError {
 	return &InProgressError{
 		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),
 		Age:        c.Age, StartedAt: c.Record.StartedAt, Attempt: c.Record.Attempt,
-	}
-}
-
-// A claimer claims the key of one call of [Guard.Do].
-type claimer interface {
-	// claim tries to claim the key with a new owner token.
-	claim(ctx context.Context) (Claim, error)
-
-	// undoClaim undoes the latest claim, which made the caller the owner or failed.
-	undoClaim(ctx context.Context)
-}
-
-// claimAndTrace claims the key of r, and reports the final outcome to the Claimed hook.
-func (g *Guard) claimAndTrace(ctx context.Context, r Request, c claimer) (Claim, error) {
-	returned := false
-	defer func() {
-		if !returned { // a hook or the store panicked, so the operation will not run
-			c.undoClaim(ctx)
-		}
-	}()
-	claim, err := g.claimOrWait(ctx, r, c)
-	g.traceClaim(ctx, r.Key, claim, err)
-	returned = true
-	return claim, err
-}
-
-func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
-	needsOperator := g.config.Reconciler == nil && !g.windowed
-	if claim.Outcome == Undecided && needsOperator {
-		ctx = guardaccess.WithoutReconciler(ctx)
-	}
-	g.config.Trace.claimed(ctx, k, claim, err)
-}
-
-func (g *Guard) claimRequest(r Request, owner Token) ClaimRequest {
-	return ClaimRequest{
-		Key: r.Key, Fingerprint: r.Fingerprint, Alternates: r.Alternates, Owner: owner,
-		Lease: g.config.Lease, Retention: g.config.Retention, Holder: g.config.Holder,
 	}
 }

@@ -32,33 +32,6 @@ func (g *Guard) withWait(d time.Duration) *Guard {
 	return &view
 }
 
-// claimOrWait claims the key of r. If another execution is running, it waits up to g.duplicateWait for a
-// different outcome. It keeps waiting if the store fails, so a known duplicate never runs degraded.
-func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, error) {
-	if g.duplicateWait == 0 {
-		if g.windowed {
-			return claimWithGrace(ctx, c)
-		}
-		return c.claim(ctx)
-	}
-	waiting, cancel := context.WithTimeout(ctx, g.duplicateWait)
-	defer cancel()
-	id := roomID{key: r.Key}
-	if g.txStore == nil { // a transaction hides its fingerprint until it commits
-		id.fingerprint = r.Fingerprint
-	}
-	for {
-		room, claim, err := g.claimOrJoin(ctx, id, r, c)
-		if room == nil {
-			return claim, err
-		}
-		result := g.waitInRoom(ctx, waiting, room, r, c)
-		if result.claim.Outcome == InProgress || result.fingerprint == r.Fingerprint {
-			return result.claim, nil
-		}
-	}
-}
-
 // claimOrJoin joins the room for id if an execution is running. Otherwise it returns the result of
 // the caller's own claim.
 func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
