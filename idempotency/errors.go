@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 var (
@@ -50,6 +52,15 @@ var (
 	// error names the value and the requirement. Nothing was stored.
 	ErrInvalid = errors.New("idempotency: invalid argument")
 )
+
+const (
+	minRetryAfter = time.Second
+	maxReason     = 200 // bytes
+)
+
+// errPanicked is the [RunEvent] error for a Func that panicked or called
+// runtime.Goexit. Its text is also stored as the record's Reason.
+var errPanicked = errors.New("the run panicked, or ended its goroutine")
 
 func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
@@ -163,4 +174,18 @@ func maskNoEffect(err error) error {
 func hadNoEffect(err error) bool {
 	var e interface{ noEffect() bool }
 	return errors.As(err, &e) && e.noEffect()
+}
+
+// sanitizeText returns reason in a form that every store accepts: valid UTF-8
+// without NUL, of at most maxReason bytes.
+func sanitizeText(reason string) string {
+	reason = strings.ReplaceAll(strings.ToValidUTF8(reason, "?"), "\x00", "?")
+	if len(reason) <= maxReason {
+		return reason
+	}
+	end := maxReason
+	for !utf8.RuneStart(reason[end]) {
+		end--
+	}
+	return reason[:end]
 }

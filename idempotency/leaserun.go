@@ -4,21 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/quorumlock/quorumlock/clock"
 )
-
-const (
-	minRetryAfter = time.Second
-	maxReason     = 200 // bytes
-)
-
-// errPanicked is the [RunEvent] error for a Func that panicked or called
-// runtime.Goexit. Its text is also stored as the record's Reason.
-var errPanicked = errors.New("the run panicked, or ended its goroutine")
 
 // takeOver reconciles the earlier attempts and executes fn only if they are
 // known to have had no effect.
@@ -149,18 +138,4 @@ func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, 
 			Pause: pause, Retention: g.config.Retention,
 		})
 	})
-}
-
-// sanitizeText returns reason in a form that every store accepts: valid UTF-8
-// without NUL, of at most maxReason bytes.
-func sanitizeText(reason string) string {
-	reason = strings.ReplaceAll(strings.ToValidUTF8(reason, "?"), "\x00", "?")
-	if len(reason) <= maxReason {
-		return reason
-	}
-	end := maxReason
-	for !utf8.RuneStart(reason[end]) {
-		end--
-	}
-	return reason[:end]
 }
