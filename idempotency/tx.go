@@ -77,7 +77,7 @@ func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn F
 	defer func() {
 		if !returned {
 			elapsed := config.Clock.Now().Lower(begun)
-			err := c.end(ctx, "abandon", tx.Rollback)
+			err := c.rollback(ctx, tx)
 			config.Trace.ran(ctx, ex, elapsed, err == nil, errPanicked)
 		}
 	}()
@@ -96,7 +96,7 @@ func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn F
 		err = c.commit(ctx, scope, tx.Reject, result)
 		info.StoreErr = err
 	default:
-		info.StoreErr = c.end(ctx, "abandon", tx.Rollback)
+		info.StoreErr = c.rollback(ctx, tx)
 		if errors.Is(info.StoreErr, guardaccess.ErrEnded) {
 			err = fmt.Errorf("idempotency: %w: %w", info.StoreErr, err)
 		}
@@ -159,6 +159,11 @@ func commitOutcome(err error) txOutcome {
 		return maybeCommitting
 	}
 	return notCommitted
+}
+
+// rollback rolls back tx, as the traced step "abandon".
+func (c *txCall) rollback(ctx context.Context, tx guardaccess.Tx) error {
+	return c.end(ctx, "abandon", tx.Rollback)
 }
 
 // end makes the store call that ends the transaction.
