@@ -39,8 +39,8 @@ func AfterCommit(ctx context.Context, f func(context.Context)) {
 	scope.AfterCommit(ctx, call)
 }
 
-// logPanic recovers and logs a panic. The client would otherwise take a committed order for a
-// failure, and a retry without a key would order again. It must be deferred.
+// logPanic recovers and logs a panic of an AfterCommit function, and must be deferred. The client would
+// otherwise take a committed order for a failure, and a retry without a key would order again.
 func logPanic(ctx context.Context) {
 	p := recover()
 	if p == nil {

@@ -22,9 +22,9 @@ type serverInfo struct {
 	readOnly                                      string // the setting transaction_read_only
 	isolation                                     string // the setting default_transaction_isolation
 	syncCommit, fsync, fullPageWrites, searchPath string // the server's settings, as text
-	standbyCount                                  int    // connected standbys, without backups and logical subscribers
+	standbyCount                                  int    // not counting backups and logical subscribers
 	standbyNames                                  string // the setting synchronous_standby_names
-	persistence                                   string // the table's pg_class.relpersistence, or "" if it does not exist
+	persistence                                   string // the table's relpersistence, or "" if it is missing
 }
 
 // Check verifies that the database can store records reliably. The returned
@@ -57,8 +57,7 @@ func (s *Store) Check(ctx context.Context) error {
 	return errors.Join(append(f.validate(s.stmts.table), s.checkDriver(ctx, writable))...)
 }
 
-// checkDriver tests the driver and any pooler and, if the table is writable,
-// simulates requests.
+// checkDriver tests the driver and any pooler and, if the table is writable, simulates requests.
 func (s *Store) checkDriver(ctx context.Context, writable bool) error {
 	late, err := s.bindsLate(ctx)
 	if err != nil {
@@ -69,8 +68,8 @@ func (s *Store) checkDriver(ctx context.Context, writable bool) error {
 		if err := s.checkSessions(ctx); err != nil {
 			return err
 		}
-		// There may be a pooler all the same. Outside a transaction, the probe
-		// could then exchange arguments with other clients' statements.
+		// checkSessions can miss a pooler. Outside a transaction, the probe could then exchange
+		// arguments with other clients' statements.
 		probe = s.probeInTx
 	}
 	if !writable {
@@ -79,8 +78,7 @@ func (s *Store) checkDriver(ctx context.Context, writable bool) error {
 	return probe(ctx)
 }
 
-// validate returns the reasons why the server is unsuitable for storing records in
-// table.
+// validate returns the reasons why the server is unsuitable for storing records in table.
 func (f serverInfo) validate(table string) (errs []error) {
 	reportIf := func(failed bool, format string, args ...any) {
 		if failed {
@@ -101,9 +99,8 @@ func (f serverInfo) validate(table string) (errs []error) {
 	return errs
 }
 
-// probePool uses enough connections and requests to detect a pooler such as
-// PgBouncer. Problems caused by a pooler appear as soon as two connections
-// share a server session.
+// probePool uses enough connections and requests to detect a pooler such as PgBouncer, whose
+// problems appear as soon as two connections share a server session.
 const (
 	probeConns    = 4
 	probesPerConn = 8
@@ -113,8 +110,7 @@ const (
 // prepared statement from the one requested, as can happen behind a pooler.
 var errMixed = errors.New("the server may have executed the wrong prepared statement")
 
-// probePool simulates requests on several connections concurrently and returns the
-// first error.
+// probePool simulates requests on several connections concurrently and returns the first error.
 func (s *Store) probePool(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for range probeConns {
@@ -161,6 +157,7 @@ func (s *Store) probeInTx(ctx context.Context) error {
 	return s.probeAndRollBack(ctx, tx)
 }
 
+// probeAndRollBack simulates a request in tx, and then rolls back.
 func (s *Store) probeAndRollBack(ctx context.Context, tx *sql.Tx) error {
 	defer tx.Rollback()
 	return (&Store{s.pool, tx, s.stmts}).probeLifecycle(ctx)

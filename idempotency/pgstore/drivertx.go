@@ -31,14 +31,14 @@ type driverTx interface {
 // A beginFunc takes a connection from a pool and begins a transaction.
 type beginFunc func(ctx context.Context, level sql.IsolationLevel) (driverTx, error)
 
-// sqlTx is the driverTx of database/sql.
+// sqlTx adapts a database/sql transaction to driverTx.
 type sqlTx struct {
 	tx *sql.Tx
 
 	// abort cancels the context of tx. There is no other way to stop a Commit or Rollback.
 	abort context.CancelFunc
 
-	rollbackOnce sync.Once
+	rollbackOnce sync.Once // lets both Interrupt and rollback roll back
 	rollbackErr  error
 }
 
@@ -58,6 +58,7 @@ func beginSQL(ctx context.Context, db *sql.DB, level sql.IsolationLevel) (driver
 
 func (t *sqlTx) Handle() any { return t.tx }
 
+// Interrupt rolls back, which frees the connection. It is safe while the operation uses tx.
 func (t *sqlTx) Interrupt() bool {
 	t.rollbackOnce.Do(func() { t.rollbackErr = t.tx.Rollback() })
 	return true
@@ -86,7 +87,7 @@ func (t *sqlTx) rollback(ctx context.Context) error {
 	})
 }
 
-// end calls finish, and aborts it when ctx is done.
+// end calls finish, which commits or rolls back, and aborts it when ctx is done.
 func (t *sqlTx) end(ctx context.Context, finish func() error) error {
 	defer t.abort()
 	stop := context.AfterFunc(ctx, t.abort)

@@ -34,6 +34,7 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
+// readPage reads up to pageSize records that follow after. names also includes malformed keys.
 func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter) (names []string, records []idempotency.Record, err error) {
 	statement, state := s.stmts.list, ""
 	if f.State != 0 {

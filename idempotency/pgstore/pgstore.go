@@ -1,12 +1,14 @@
 // Package pgstore stores idempotency records in a table in PostgreSQL 12 or
-// later. It works with any PostgreSQL driver for [database/sql].
+// later. It works with any PostgreSQL driver for [database/sql]. Package
+// [idempotency] defines record, claim, execution and related terms.
 //
 // If all of an operation's effects go to the same database, use [NewTxGuard] or
 // [NewTxGuardPgx]. They keep the record in the operation's own transaction, which
 // [Tx] or [TxPgx] returns. Pass the Guard to
 // [github.com/quorumlock/quorumlock/httpguard.Idempotent], or call
 // [idempotency.Guard.Do]. Each operation uses one connection, so limit the pool,
-// as with [sql.DB.SetMaxOpenConns] and [sql.DB.SetMaxIdleConns].
+// as with [sql.DB.SetMaxOpenConns] and [sql.DB.SetMaxIdleConns]. A call then waits
+// for a turn, the right to use one connection.
 //
 // If the database can fail over, add target_session_attrs=read-write to the
 // connection string of pgx, or of lib/pq 1.11 or later. Otherwise a pool that
@@ -102,7 +104,7 @@ type Config struct {
 // use.
 type Store struct {
 	pool  *sql.DB
-	db    querier // pool, or a connection or transaction during Check
+	db    querier // runs the statements: pool, or a connection or transaction during Check
 	stmts statements
 }
 
@@ -141,8 +143,9 @@ type recordRow struct {
 	fingerprint, state, owner, holder, reason string
 	leaseUntil, startedAt, expiresAt          time.Time
 	attempt                                   int64
-	takenOver                                 sql.NullString
 	response                                  []byte
+
+	takenOver sql.NullString // state before the last takeover or, if SUCCESS, synchronousMark
 }
 
 // scanTargets returns the arguments for Scan, in column order.
@@ -174,8 +177,7 @@ func parseState(name string) idempotency.State {
 	return 0
 }
 
-// maxAttempts limits how many times a statement is run when the record changes
-// concurrently.
+// maxAttempts limits how many times a statement is run when the record changes concurrently.
 const maxAttempts = 3
 
 // Claim implements [idempotency.Store]. It normally executes a single
@@ -212,10 +214,9 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	return last, nil
 }
 
-// claimFromRow converts a row to a Claim and reports whether that result is
-// final. If the row shows an expired lease but the statement did not claim it,
-// another owner took it over after the statement began. The row is then out of
-// date, and the result is not final.
+// claimFromRow converts r to a Claim. claimed says whether the statement claimed r, and same whether its
+// fingerprint matches. The second result is false if r is unclaimed although its lease has expired. For
+// Store.Claim, that means that r is out of date: another owner has just taken it over.
 func claimFromRow(k idempotency.Key, r recordRow, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
 	c := idempotency.Claim{
 		Record: r.toRecord(k), Age: max(0, now.Sub(r.startedAt)), Left: max(0, r.leaseUntil.Sub(now)),
@@ -243,6 +244,7 @@ func (s *Store) updateOwned(ctx context.Context, statement string, args ...any) 
 	return checkUpdated(s.db.ExecContext(ctx, statement, args...))
 }
 
+// checkUpdated returns the error of an update by a record's owner, or ErrLeaseLost if no row matched.
 func checkUpdated(result sql.Result, err error) error {
 	if err != nil {
 		return addRemedy(err)
@@ -276,15 +278,13 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record,
 	return r.toRecord(k), addRemedy(err)
 }
 
-// micros returns d in microseconds, rounded up. Values near the maximum
-// Duration are clamped to avoid overflow.
+// micros returns d in microseconds, rounded up. It clamps the largest values to avoid overflow.
 func micros(d time.Duration) int64 {
 	d = min(d, math.MaxInt64-time.Microsecond)
 	return int64((d + time.Microsecond - 1) / time.Microsecond)
 }
 
-// formatArray returns prints as a PostgreSQL array literal, the only array form
-// that all drivers accept.
+// formatArray returns prints as a PostgreSQL array literal, the only form that all drivers accept.
 func formatArray(prints []fingerprint.Print) string {
 	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 	texts := make([]string, len(prints))

@@ -16,8 +16,8 @@ import (
 var errMisbound = errors.New("the driver sends a statement and its arguments in separate transactions, and the connections share server sessions, " +
 	"so arguments can reach another client's statement and change or return the wrong rows")
 
-// checkSessions returns an error if the pool is seen to be unsafe for a driver that binds
-// late. It does not wait for arguments to go astray, and so cannot cause harm.
+// checkSessions returns an error if connections are seen to share server sessions, which is unsafe
+// if bindsLate is true. It does not try to provoke misdirected arguments, and so cannot cause harm.
 func (s *Store) checkSessions(ctx context.Context) error {
 	if shared, err := s.sharesSessions(ctx); err != nil || !shared {
 		return addRemedy(err)
@@ -25,13 +25,13 @@ func (s *Store) checkSessions(ctx context.Context) error {
 	return fmt.Errorf("pgstore: %w: %s", errMisbound, poolerRemedy)
 }
 
-// probeArgs is a number of arguments that no other statement is likely to have. If they
-// do reach another statement, the server rejects them.
+// probeArgs is the number of arguments of the query in bindsLate. No other statement is likely to
+// have as many, so the server rejects them if they reach one.
 const probeArgs = 97
 
-// bindsLate reports whether the driver prepares an unnamed statement in one transaction
-// and executes it in the next, as lib/pq does by default. The server cannot tell whose
-// unnamed statement a session holds.
+// bindsLate reports whether the driver prepares an unnamed statement in one transaction and
+// executes it in the next, as lib/pq does by default. Behind a pooler, the session may by then hold
+// another client's unnamed statement, and the server cannot tell.
 func (s *Store) bindsLate(ctx context.Context) (late bool, err error) {
 	params := make([]string, probeArgs)
 	for i := range params {
@@ -51,9 +51,9 @@ const (
 	basicConns = 2
 )
 
-// connWait returns how long to wait for a connection and its session. The application may be
-// using all others, concurrent calls of Check may each hold some, and a pooler in session mode may
-// have none left. A connection beyond basicConns is not worth a delay or the caller's deadline.
+// connWait returns how long sharesSessions waits for a connection and its session. None may come:
+// the application or concurrent calls of Check may hold them all, or a pooler in session mode may
+// have none left. The wait for an extra one, beyond basicConns, is short and spares ctx's deadline.
 func connWait(ctx context.Context, extra bool) time.Duration {
 	if !extra {
 		return 5 * time.Second
@@ -75,7 +75,8 @@ func (s *Store) sharesSessions(ctx context.Context) (bool, error) {
 	defer holders.Wait()
 	held, release := context.WithCancelCause(ctx)
 	defer release(nil)
-	// A pooler gives a connection the session that was used last, or the next in turn.
+	// A pooler either reuses its last session, so that two connections show one process ID, or
+	// rotates sessions, so that one connection shows several.
 	seen := map[int]bool{}
 	for i := range connsToCompare(s.pool.Stats()) {
 		extra := i >= basicConns
@@ -98,8 +99,8 @@ func (s *Store) sharesSessions(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// connsToCompare returns the number of connections to take from a pool. It is worth waiting for
-// a second one, but not for more.
+// connsToCompare returns how many connections sharesSessions takes from a pool. It counts on
+// waiting for up to basicConns, but takes more only if they are free.
 func connsToCompare(pool sql.DBStats) int {
 	limit := pool.MaxOpenConnections
 	if limit == 0 {
@@ -110,7 +111,7 @@ func connsToCompare(pool sql.DBStats) int {
 
 // A sessionsResult lists the process IDs of the sessions that served one connection.
 type sessionsResult struct {
-	pids []int // without consecutive repeats; empty after an error or a timeout
+	pids []int // server process IDs, without consecutive repeats; empty after an error or a timeout
 	err  error
 }
 
@@ -126,7 +127,8 @@ func awaitSessions(ctx context.Context, wait time.Duration, result <-chan sessio
 	}
 }
 
-// holdConn takes a connection, sends its sessions to result, and keeps it until ctx is done.
+// holdConn takes a connection, sends its sessions' process IDs to result, and keeps it until ctx is
+// done.
 func (s *Store) holdConn(ctx context.Context, extra bool, result chan<- sessionsResult) {
 	conn, err := s.pool.Conn(ctx)
 	if err != nil {

@@ -12,8 +12,8 @@ const poolerRemedy = "prepared statements belong to one session, but a pooler su
 	"for lib/pq, set binary_parameters=yes; " +
 	"with these driver settings, pass jsonb arguments as string, not []byte"
 
-// renewalRemedy is conditional because a takeover, or a conflict between
-// SERIALIZABLE transactions, has the same SQLSTATE as a renewal.
+// renewalRemedy says "if" because a takeover, or a conflict between SERIALIZABLE transactions, has
+// the same SQLSTATE as a renewal.
 const renewalRemedy = "a REPEATABLE READ or SERIALIZABLE transaction cannot span a lease renewal, which occurs every third of Config.Lease: " +
 	"if the transaction takes that long, use READ COMMITTED or set Lease to four times ExecTimeout; " +
 	"for a request without a key, KeylessWindow replaces Lease"
@@ -53,8 +53,7 @@ func addBeginRemedy(err error) error {
 	return err
 }
 
-// sqlState returns the SQLSTATE code of err, or "" if it has none. Both pgx and
-// lib/pq provide the code.
+// sqlState returns the SQLSTATE code of err, or "" if it has none. Both pgx and lib/pq provide it.
 func sqlState(err error) string {
 	if err == nil {
 		return ""

@@ -39,8 +39,11 @@ const columns = "fingerprint, state, owner, lease_until, attempt, started_at, ta
 
 // statements holds a Store's SQL, with the table name substituted.
 type statements struct {
-	table                                                                                                            string // quoted
-	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, deleteExpired, check string
+	table         string // the table's quoted name
+	listOpen      string // SQL like list, for only the records that are not SUCCESS
+	deleteExpired string // SQL from expired.sql
+
+	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, check string // SQL from NAME.sql
 }
 
 // buildStatements returns the statements for table. Its error continues a
@@ -73,15 +76,13 @@ func buildStatements(table string) (statements, error) {
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),
 		resolve: in(resolveSource, "{unknown}", "state = 'UNKNOWN'"), get: in(getSource), deleteExpired: in(expiredSource, "{unneeded}", "true"),
 		list: in(listSource, "{only}", "true"),
-		// Repeat the partial index's predicate so that the planner can use the
-		// index.
+		// Repeat the partial index's predicate so that the planner can use the index.
 		listOpen: in(listSource, "{only}", "state <> 'SUCCESS'"),
 	}, nil
 }
 
-// maxNameLen is the maximum length of a table or schema name. It leaves room
-// for index name suffixes, because PostgreSQL truncates identifiers to 63 bytes
-// without an error.
+// maxNameLen is the maximum length of a table or schema name. It leaves room for index name
+// suffixes, because PostgreSQL truncates identifiers to 63 bytes without an error.
 const maxNameLen = 50
 
 // isValidIdentifier reports whether name can be quoted, as an identifier or in

@@ -41,10 +41,10 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 	return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim.Claim, nil
 }
 
-// A txClaim is the result of claimIn.
+// A txClaim is the result of claiming a key in a transaction.
 type txClaim struct {
 	idempotency.Claim
-	needsStandby bool // the record has synchronousMark
+	needsStandby bool // the record has synchronousMark, so its replay must wait for a standby
 }
 
 // claimIn claims the key in tx, or reports why it is taken.
@@ -62,7 +62,7 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 			return firstAttempt(idempotency.Created), execLast(ctx, tx, setSavepoint)
 		}
 
-		// Read even if the advisory lock was taken: its holder may be another replay.
+		// Read even if another call holds the key's advisory lock: it may be just another replay.
 		claim, err := s.readDuplicate(ctx, tx, r, expiryGrace)
 		if !errors.Is(err, idempotency.ErrNotFound) {
 			return claim, err
@@ -87,8 +87,8 @@ func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimR
 	}
 }
 
-// execLast executes the last statement before the operation. If ctx ends meanwhile, lib/pq can
-// report success and yet close the connection, so the operation must not start.
+// execLast executes the last statement before the operation starts, and fails if ctx is done by
+// then. In that case lib/pq can report success and yet close the connection.
 func execLast(ctx context.Context, tx driverTx, statement string) error {
 	if _, err := tx.exec(ctx, statement); err != nil {
 		return err
@@ -102,13 +102,13 @@ func retentionMargin(retention time.Duration) time.Duration {
 	return min(retention/100, time.Second)
 }
 
-// firstAttempt returns a claim for a record that is not yet committed.
+// firstAttempt returns a claim with outcome and Attempt 1, for a record that is not yet committed.
 func firstAttempt(outcome idempotency.Outcome) txClaim {
 	return txClaim{Claim: idempotency.Claim{Outcome: outcome, Record: idempotency.Record{Attempt: 1}}}
 }
 
-// readDuplicate restarts tx and interprets the key's committed record. READ COMMITTED shows the
-// latest record, and cannot abort SERIALIZABLE operations.
+// readDuplicate reads the key's committed record after a failed claim, and returns the outcome. It
+// restarts tx in READ COMMITTED, which shows the latest record and cannot abort SERIALIZABLE operations.
 func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, expiryGrace func() time.Duration) (txClaim, error) {
 	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
 		return txClaim{}, err
@@ -121,7 +121,7 @@ func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.
 	same := stored == r.Fingerprint || slices.Contains(r.Alternates, stored)
 	claim, final := claimFromRow(r.Key, got, now, false, same)
 	if !final {
-		// A guard with a lease was interrupted. Its effects are not tied to its record, so
+		// A guard with a Store was interrupted. Its effects are not tied to its record, so
 		// only a Reconciler or an operator can tell whether they happened.
 		claim.Outcome, claim.Left = idempotency.Undecided, interruptedRetry
 		if claim.Record.Reason == "" {

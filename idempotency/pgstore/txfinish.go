@@ -11,15 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// An operationTx implements [guardaccess.Tx].
+// An operationTx is the transaction in which an operation executes. It implements [guardaccess.Tx].
 type operationTx struct {
 	driverTx
-	claim    *idempotency.ClaimRequest // nil if there is no record
+	claim    *idempotency.ClaimRequest // the request that claimed the record; nil if there is no record
 	finish   string                    // statement that completes the record
-	rejected bool                      // the operation's writes are undone
+	rejected bool                      // Reject has undone the operation's writes, so only the record commits
 }
 
-// KeepsSnapshot asks the server, because the level may be a default of the database or the role.
+// KeepsSnapshot reports whether the isolation level is REPEATABLE READ or SERIALIZABLE. It asks the
+// server, because the level may be a default of the database or the role.
 func (t *operationTx) KeepsSnapshot(ctx context.Context) (bool, error) {
 	var keeps bool
 	err := t.queryRow(ctx, []any{&keeps}, keepsSnapshot)
@@ -42,6 +43,7 @@ func (t *operationTx) Commit(ctx context.Context, response []byte, check func() 
 	return err
 }
 
+// Reject undoes the operation's writes, and commits only the record with response.
 func (t *operationTx) Reject(ctx context.Context, response []byte, check func() error) error {
 	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
 		return t.fail(ctx, err)
@@ -91,7 +93,7 @@ func (t *operationTx) fail(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, addRemedy(err))
 }
 
-// isEnded reports whether err shows that the operation committed or rolled back.
+// isEnded reports whether err shows that the operation itself committed or rolled back.
 func isEnded(err error) bool {
 	switch sqlState(err) {
 	case "25P01", "3B001": // no transaction, or no such savepoint
@@ -100,9 +102,9 @@ func isEnded(err error) bool {
 	return errors.Is(err, guardaccess.ErrEnded)
 }
 
-// isCommitRefused reports whether an error from COMMIT is a serialization failure, a deadlock, a
-// violated constraint or an exception of a deferred trigger. Other errors, such as a shutdown, can
-// follow a successful commit.
+// isCommitRefused reports whether an error from COMMIT proves a rollback: a serialization failure,
+// a deadlock, a violated constraint or an exception of a deferred trigger. Other errors, such as a
+// shutdown, can follow a successful commit.
 func isCommitRefused(err error) bool {
 	state := sqlState(err)
 	return state == "40001" || state == "40P01" || strings.HasPrefix(state, "23") || strings.HasPrefix(state, "P0")

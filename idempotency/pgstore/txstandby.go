@@ -10,14 +10,14 @@ import (
 )
 
 // If a commit's wait for a synchronous standby is interrupted, its record becomes visible, although
-// a failover would lose it. Nothing shows afterward whether that happened. So a keyed record is
-// marked if its commit will wait, and each replay of a marked record waits too.
+// a failover would lose it. Nothing shows afterward whether that happened. So a record gets the
+// standby mark if its commit will wait (see wantsMark), and each replay of a marked record waits too.
 const (
 	// isSynchronous is true if the commit of the current transaction will wait for a standby.
 	isSynchronous = "current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')"
 
-	// synchronousMark is the taken_over of a marked record. A Store and older releases ignore that
-	// column in a completed record.
+	// synchronousMark is the standby mark, stored in the column taken_over. A Store and older
+	// versions ignore that column in a completed record.
 	synchronousMark = "SYNCHRONOUS"
 
 	// setMark is the assignment in txfinish.sql that marks a record.
@@ -33,24 +33,25 @@ const (
 WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
 )
 
-// wantsMark reports whether the record needs the mark if its commit will wait for a standby.
+// wantsMark reports whether replays of the record should wait for a standby if its commit does.
 //
-// A windowed request must not fail for lack of a standby, because its retry could miss the window
-// and run again. A rejection has no writes to lose, and has undone the operation's own choice of
-// synchronous_commit.
+// Those of a windowed record do not: if one failed, its retry could miss the window and execute
+// again. Nor do those after Reject, which leaves no writes to lose, and has undone the operation's
+// own choice of synchronous_commit.
 func (t *operationTx) wantsMark() bool {
 	windowed := strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
 	return !windowed && !t.rejected
 }
 
-// A replayTx implements guardaccess.ReplayTx for a marked record.
+// A replayTx is the transaction of a replay that must wait for a standby; see guardaccess.ReplayTx.
 type replayTx struct {
 	operationTx
 	store   *txStore
 	request idempotency.ClaimRequest
 }
 
-// beginReplay locks a marked record in tx. If the replay need not wait, it ends tx and returns nil.
+// beginReplay locks the row of a record with synchronousMark, so that committing tx will wait for a
+// standby. If the replay need not wait, it rolls back and returns nil.
 func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (guardaccess.ReplayTx, error) {
 	locked, err := tx.exec(ctx, s.stmts.lockForReplay, r.Key.String())
 	if err != nil || locked == 0 {
@@ -62,11 +63,12 @@ func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.Cl
 
 func (t *replayTx) Rollback(ctx context.Context) error { return t.rollback(ctx) }
 
-// AwaitStandby makes a commit that follows the record in the log, which a standby receives in order.
+// AwaitStandby commits t. A standby receives the log in order, so it then has the record too.
 func (t *replayTx) AwaitStandby(ctx context.Context) error {
 	return confirmCommit(ctx, t, true)
 }
 
+// Retain restarts the record's retention, in a separate transaction that waits for no standby.
 func (t *replayTx) Retain(ctx context.Context) error {
 	s := t.store
 	return s.transact(ctx, "SET LOCAL synchronous_commit = local;\n"+s.ownTimeouts, func(tx driverTx) error {
@@ -75,8 +77,8 @@ func (t *replayTx) Retain(ctx context.Context) error {
 	})
 }
 
-// confirmCommit commits tx. If the commit needs a standby, it is unconfirmed once ctx is done. The
-// driver may then have canceled the wait, which the server reports as a success with a warning.
+// confirmCommit commits tx. If needsStandby is set, it also fails if ctx is done by then: the driver may
+// have canceled the wait for the standby, which the server reports as a success with a warning.
 func confirmCommit(ctx context.Context, tx driverTx, needsStandby bool) error {
 	err := tx.commit(ctx)
 	if needsStandby {

@@ -31,15 +31,15 @@ const (
 
 const keepsSnapshot = "SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')"
 
-// replaceExpired is the action of txclaim.sql for a key whose record expired at least $7
-// microseconds ago. It is not the first choice, because it locks the row even if it changes nothing.
+// replaceExpired is the action of txclaim.sql that overwrites a record that expired at least $7
+// microseconds ago. A claim tries DO NOTHING first, because this locks the row even if it is unchanged.
 const replaceExpired = `UPDATE SET (` + columns + `) =
 	(excluded.fingerprint, excluded.state, excluded.owner, excluded.lease_until, 1, excluded.started_at, NULL,
 	excluded.holder, '', excluded.response, excluded.expires_at)
 WHERE r.expires_at <= clock_timestamp() - $7::bigint * interval '1 microsecond'`
 
-// pastExpiryGrace is the condition of expired.sql that spares a record whose key contains $2 for $3
-// microseconds. A delayed duplicate may still need it.
+// pastExpiryGrace is the condition of expired.sql that keeps a windowed record, whose key contains
+// $2, until $3 microseconds after it expires. A delayed duplicate may still need it.
 const pastExpiryGrace = "(strpos(key, $2) = 0 OR expires_at <= now() - $3::bigint * interval '1 microsecond')"
 
 // isolationClauses holds the SQL for each supported isolation level.
@@ -57,7 +57,7 @@ func restartAt(level sql.IsolationLevel) string {
 	return "ROLLBACK; BEGIN" + isolationClauses[level] + ";\n"
 }
 
-// timeoutsSQL returns a statement that shortens the transaction's timeouts to d.
+// timeoutsSQL returns SQL that lowers the transaction's statement and idle timeouts to at most d.
 func timeoutsSQL(d time.Duration) string {
 	millis := min((micros(d)+999)/1000, math.MaxInt32) // the server's maximum
 	return strings.ReplaceAll(timeoutsSource, "{timeout}", strconv.FormatInt(millis, 10)+"ms")
@@ -65,12 +65,19 @@ func timeoutsSQL(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claim, claimExpired, tryLock, beginUnrecorded, finish, read, lockForReplay, retainMarked, resolve, deleteExpired string
+	claimExpired    string // like claim, but also replaces an expired record
+	tryLock         string // tries to take the key's advisory lock, which a running claim holds
+	beginUnrecorded string // sets the timeouts and savepoint of a transaction without a record
+	finish          string // replaces the claim's tombstone with the response
+	lockForReplay   string // locks a record, so that a replay's commit waits for a standby
+	retainMarked    string // extends the retention of a record whose replays wait for a standby
+
+	claim, read, resolve, deleteExpired string // SQL for the txStore method of that name
 }
 
-// buildTxStatements takes the table's qualified name, because an operation may change its
-// search_path. The OID separates the advisory locks of different tables. mayMark says whether the
-// role may update taken_over.
+// buildTxStatements returns the SQL for table, whose name must be qualified because an operation
+// may change its search_path. oid separates the advisory locks of different tables. mayMark says
+// whether the role may update taken_over, which holds synchronousMark.
 func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.Duration) txStatements {
 	mark := ""
 	if mayMark {

@@ -16,15 +16,15 @@ import (
 // inside a transaction, where a pooler cannot separate it from its arguments.
 type txStore struct {
 	beginTx     beginFunc
-	maxConns    func() int
-	isolation   sql.IsolationLevel // of operations
+	maxConns    func() int         // returns the pool's connection limit, or zero
+	isolation   sql.IsolationLevel // of the operations' transactions
 	stmts       txStatements
-	ownTimeouts string // statement that limits a transaction without an operation
+	ownTimeouts string // SQL that applies StoreTimeout to a transaction that runs no operation
 }
 
 func (s *txStore) MaxConns() int { return s.maxConns() }
 
-// begin calls beginTx and explains its error.
+// begin begins a transaction at level, and adds the likely cause or remedy to an error.
 func (s *txStore) begin(ctx context.Context, level sql.IsolationLevel) (driverTx, error) {
 	tx, err := s.beginTx(ctx, level)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -33,8 +33,8 @@ func (s *txStore) begin(ctx context.Context, level sql.IsolationLevel) (driverTx
 	return tx, addBeginRemedy(err)
 }
 
-// transact executes timeouts and calls f in a transaction of their own. It uses READ COMMITTED,
-// because the reads of a SERIALIZABLE transaction can abort operations.
+// transact begins a transaction, executes the SQL in timeouts, calls f and commits. It uses READ
+// COMMITTED, because the reads of a SERIALIZABLE transaction can abort operations.
 func (s *txStore) transact(ctx context.Context, timeouts string, f func(driverTx) error) error {
 	tx, err := s.begin(ctx, sql.LevelReadCommitted)
 	if err != nil {
@@ -53,8 +53,8 @@ func (s *txStore) transact(ctx context.Context, timeouts string, f func(driverTx
 // errExpired indicates that a key's record is still in the table, but has expired.
 var errExpired = fmt.Errorf("%w: it has expired", idempotency.ErrNotFound)
 
-// read returns the row for k and the server's time, or [idempotency.ErrNotFound] or errExpired.
-// It extends the retention by expiryGrace.
+// read returns the row for k and the server's time. It fails with [idempotency.ErrNotFound] if
+// there is no row, and with errExpired if the row expired at least expiryGrace ago.
 func (s *txStore) read(ctx context.Context, tx driverTx, k idempotency.Key, expiryGrace time.Duration) (r recordRow, now time.Time, err error) {
 	err = tx.queryRow(ctx, append(r.scanTargets(), &now), s.stmts.read, k.String())
 	switch {
@@ -89,7 +89,7 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	})
 }
 
-// windowedKeyPart occurs in the stored key of every windowed record.
+// windowedKeyPart is the substring by which SQL recognizes the stored key of a windowed record.
 var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
 func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
