@@ -10,7 +10,7 @@ import (
 
 func init() { guardaccess.Internals = internals{} }
 
-// internals implements guardaccess.Internals.
+// internals gives httpguard and pgstore the unexported parts of a Guard; see guardaccess.Internals.
 type internals struct{}
 
 var _ guardaccess.ForHTTP[Guard, Config, Func, Info] = internals{}

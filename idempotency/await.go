@@ -7,17 +7,15 @@ import (
 	"time"
 )
 
-// replyGrace returns how long to keep waiting for a store call after the
-// call's context is done. The period is long enough for a store that honors
-// contexts to return its own result, and short compared with leaseMargin.
+// replyGrace returns how long to keep waiting for a store call after its context is done. That is
+// enough for a store that honors contexts to return its own result, and short beside leaseMargin.
 func (g *Guard) replyGrace() time.Duration {
 	return min(50*time.Millisecond, leaseMargin(g.config.Lease)/2)
 }
 
-// await calls f in a new goroutine and returns its result. Some drivers ignore
-// contexts, so once ctx is done, await waits only for the grace period and then
-// returns an error wrapping ctx.Err(). In that case f keeps running, and
-// [Guard.Wait] waits for it.
+// await calls f in a new goroutine and returns its result. Some drivers ignore contexts, so once
+// ctx is done, await waits only for replyGrace and then returns an error wrapping ctx.Err(). In
+// that case f keeps running, and [Guard.Wait] waits for it.
 func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, error)) (none T, _ error) {
 	results := make(chan callResult[T], 1)
 	g.calls.begin()

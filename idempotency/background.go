@@ -19,10 +19,10 @@ func (g *Guard) runAfter(ctx context.Context, d time.Duration, f func()) {
 	})
 }
 
-// callTracker counts the calls in progress.
+// A callTracker counts the calls and background tasks in progress, for [Guard.Wait].
 type callTracker struct {
-	mu   sync.Mutex // guards the fields below
-	n    int
+	mu   sync.Mutex    // guards the fields below
+	n    int           // calls in progress
 	none chan struct{} // closed when n reaches 0; created by the first waiter
 }
 

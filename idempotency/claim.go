@@ -6,12 +6,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// A claimer claims the key of one call of [Guard.Do].
+// A claimer claims the key for one call of [Guard.Do]. It is a leaseCall or a txCall.
 type claimer interface {
 	// claim tries to claim the key with a new owner token.
 	claim(ctx context.Context) (Claim, error)
 
-	// undoClaim undoes the latest claim, which made the caller the owner or failed.
+	// undoClaim undoes the latest claim, which must have failed or made the caller the owner.
 	undoClaim(ctx context.Context)
 }
 
@@ -29,8 +29,9 @@ func (g *Guard) claimAndTrace(ctx context.Context, r Request, c claimer) (Claim,
 	return claim, err
 }
 
-// claimOrWait claims the key of r. If another execution is running, it waits up to g.duplicateWait for a
-// different outcome. It keeps waiting if the store fails, so a known duplicate never runs degraded.
+// claimOrWait claims the key of r. If another execution is running, it waits up to g.duplicateWait
+// for a different outcome. It keeps waiting if the store fails, because an error would let a known
+// duplicate execute under Request.RunDegraded.
 func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, error) {
 	if g.duplicateWait == 0 {
 		if g.windowed {
@@ -50,12 +51,14 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 			return claim, err
 		}
 		result := g.waitInRoom(ctx, waiting, room, r, c)
+		// A final outcome applies only to the fingerprint that was polled. Others claim again.
 		if result.claim.Outcome == InProgress || result.fingerprint == r.Fingerprint {
 			return result.claim, nil
 		}
 	}
 }
 
+// traceClaim calls the Claimed hook, and marks ctx if only an operator can resolve the record.
 func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
 	needsOperator := g.config.Reconciler == nil && !g.windowed
 	if claim.Outcome == Undecided && needsOperator {

@@ -2,11 +2,11 @@ package idempotency
 
 import "sync"
 
-// A commitQueue holds the functions that follow a commit. Without a call to run, it calls none.
+// A commitQueue holds the functions of pgstore.AfterCommit until run is called after the commit.
 type commitQueue struct {
 	mu      sync.Mutex // guards the fields below
-	pending []func()
-	drained bool // run has returned
+	pending []func()   // functions not yet called, in order
+	drained bool       // run has returned, so add calls its function at once
 }
 
 // add queues f, or calls it if run has already returned.

@@ -97,8 +97,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate returns an error listing all invalid settings. Defaults must already
-// have been applied.
+// validate returns an error listing all invalid settings. c must have its defaults applied.
 func (c Config) validate() error {
 	var errs []error
 	if c.Lease < 10*time.Millisecond {
@@ -132,8 +131,7 @@ func (c Config) withTxDefaults() Config {
 	return full
 }
 
-// validateTx is like validate for a transactional Guard, whose settings come
-// from a pgstore.TxConfig.
+// validateTx is like validate for a transactional Guard, whose errors name pgstore.TxConfig.
 func (c Config) validateTx() error {
 	var errs []error
 	check := func(name string, d time.Duration) {

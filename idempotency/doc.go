@@ -6,6 +6,12 @@
 // returning it. For HTTP handlers, use package
 // [github.com/quorumlock/quorumlock/httpguard], which calls Do.
 //
+// A record is a key's stored state, and a claim tries to make the caller its owner. An execution
+// is one call of the operation's function. A duplicate is a request whose key is taken, and a
+// replay returns the stored result to it. A takeover claims the record of an interrupted execution.
+// A tombstone is a completed record without its full response. A windowed record belongs to an
+// HTTP request without a key: it is identified by content, and expires after a short window.
+//
 // # The transactional guard
 //
 // If the operation's effects go to one PostgreSQL database, create the Guard with

@@ -66,11 +66,9 @@ func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// contextError returns ctx's error, combined with ctx's cause if the two
-// differ. A cause that matches one of this package's sentinel errors comes from
-// another call, such as an enclosing execution that lost its lease. Such a
-// cause is included only as text, so that errors.Is does not attribute it to
-// this call.
+// contextError returns ctx's error, combined with ctx's cause if the two differ. A cause that matches a
+// sentinel of this package comes from another call, such as an enclosing execution that lost its lease.
+// It is included only as text, so that errors.Is does not attribute it to this call.
 func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	for _, own := range []error{ErrInProgress, ErrMismatch, ErrUnknown, ErrNotReplayable, ErrLeaseLost, ErrStoreUnavailable, ErrNotFound, ErrNotUnknown, ErrInvalid} {
@@ -164,6 +162,7 @@ func (e *maskedNoEffectError) Error() string  { return e.err.Error() }
 func (e *maskedNoEffectError) Unwrap() error  { return e.err }
 func (e *maskedNoEffectError) noEffect() bool { return false }
 
+// maskNoEffect hides any NoEffect mark of err from an enclosing Do; see maskedNoEffectError.
 func maskNoEffect(err error) error {
 	if hadNoEffect(err) {
 		return &maskedNoEffectError{err}
@@ -176,8 +175,8 @@ func hadNoEffect(err error) bool {
 	return errors.As(err, &e) && e.noEffect()
 }
 
-// sanitizeText returns reason in a form that every store accepts: valid UTF-8
-// without NUL, of at most maxReason bytes.
+// sanitizeText returns reason in a form that every store accepts: valid UTF-8 without NUL, of at
+// most maxReason bytes.
 func sanitizeText(reason string) string {
 	reason = strings.ReplaceAll(strings.ToValidUTF8(reason, "?"), "\x00", "?")
 	if len(reason) <= maxReason {

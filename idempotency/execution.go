@@ -28,10 +28,10 @@ type Execution struct {
 	Degraded bool
 
 	guard       *Guard
-	record      Key // differs from Key if the record is windowed
-	owner       Token
+	record      Key   // key of the stored record; differs from Key if the record is windowed
+	owner       Token // proves ownership of the record to the store
 	fingerprint fingerprint.Print
-	startedAt   time.Time // by the store's clock; zero if Degraded
+	startedAt   time.Time // when the key was first claimed, by the store's clock; zero if Degraded
 	reconciled  bool      // earlier attempts need no further reconciliation
 }
 
@@ -51,8 +51,7 @@ func (ex *Execution) Completion(r Result) CompleteRequest {
 	}
 }
 
-// encodeResult returns the stored form of r, which is a tombstone if the response
-// exceeds Config.MaxResponse.
+// encodeResult returns the stored form of r, or of a tombstone if r exceeds Config.MaxResponse.
 func (g *Guard) encodeResult(k Key, r Result) []byte {
 	if len(r.Response) > g.config.MaxResponse {
 		r = Result{Tombstone: true}

@@ -15,18 +15,18 @@ const (
 	expiryBatches  = 20          // transactions in one pass, which Guard.Wait waits for
 )
 
-// An expirySchedule decides when a transactional Guard deletes expired records. Requests start
-// each pass, so an idle Guard has no goroutine or timer, and needs no Close.
+// An expirySchedule decides when a transactional Guard makes a pass that deletes expired records.
+// Requests start each pass, so an idle Guard has no goroutine or timer, and needs no Close.
 type expirySchedule struct {
-	interval time.Duration // between two passes
+	interval time.Duration // usual pause between two passes that delete expired records
 
-	mu      sync.Mutex // guards the fields below
-	running bool
-	ended   clock.Instant // when the last pass ended
-	pause   time.Duration // from then to the next pass
+	mu      sync.Mutex    // guards the fields below
+	running bool          // a deletion pass is in progress
+	ended   clock.Instant // when the last deletion pass ended
+	pause   time.Duration // from ended to the next pass; zero if expired records may remain
 }
 
-// tryStart reports whether a pass is due. If so, the caller must call finish.
+// tryStart reports whether a deletion pass is due. If so, the caller must make it and call finish.
 func (s *expirySchedule) tryStart(now clock.Instant) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,6 +38,7 @@ func (s *expirySchedule) tryStart(now clock.Instant) bool {
 	return true
 }
 
+// finish ends a deletion pass, and makes the next one due after pause.
 func (s *expirySchedule) finish(now clock.Instant, pause time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +60,7 @@ func (g *Guard) startExpiry() {
 	})
 }
 
-// deleteExpired makes one pass, and reports whether it stopped only because of its limit.
+// deleteExpired deletes up to expiryBatches batches of expired records, and reports if more may remain.
 func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
 	once := retryPolicy{1, g.config.StoreTimeout}
 	for range expiryBatches {

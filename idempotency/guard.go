@@ -20,25 +20,24 @@ import (
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
 	txStore txStore      // nil unless the Guard is transactional
-	records recordGetter // store or txStore
+	records recordGetter // whichever of store and txStore is set
 	config  Config
 
-	// Package httpguard sets these on copies of a Guard, called views.
-	servesHTTP    bool          // true in every view
-	duplicateWait time.Duration // see withWait
-	windowed      bool          // records are identified by content; see withWindow
+	servesHTTP    bool          // this Guard is a view: a copy for package httpguard
+	duplicateWait time.Duration // how long a duplicate waits for the running execution
+	windowed      bool          // this view identifies records by content; see withWindow
 
 	*guardState
 }
 
-// guardState is what a Guard shares with its views.
+// guardState is the state that a Guard shares with its views, which are copies with other settings.
 type guardState struct {
-	calls   callTracker    // executions, store calls and pending cleanup
-	rooms   waitRooms      // duplicates that wait
-	unknown unknownTracker // used only with Trace.Swept
-	expiry  expirySchedule // used only with txStore
-	turns   poolTurns      // used only with txStore
-	standby standbyWaits   // used only with txStore
+	calls   callTracker    // counts the executions, store calls and cleanup that Wait waits for
+	rooms   waitRooms      // duplicates that are waiting for a running execution
+	unknown unknownTracker // unknown records of the latest sweep; used only with Trace.Swept
+	expiry  expirySchedule // when to delete expired records; used only with txStore
+	turns   poolTurns      // limits the connections in use; used only with txStore
+	standby standbyWaits   // replays that are waiting for a standby; used only with txStore
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping
@@ -232,8 +231,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	return (&leaseCall{guard: g, request: r}).do(ctx, fn)
 }
 
-// answerDuplicate returns the results of Do for a claim that did not make the
-// caller the record's owner.
+// answerDuplicate returns the results of Do for a claim that did not make the caller the owner.
 func (g *Guard) answerDuplicate(k Key, claim Claim) (Result, Info, error) {
 	info := Info{Outcome: claim.Outcome, Attempt: claim.Record.Attempt, Stored: true}
 	switch claim.Outcome {
@@ -252,8 +250,7 @@ func (g *Guard) answerDuplicate(k Key, claim Claim) (Result, Info, error) {
 	return Result{}, info, newInProgressError(claim)
 }
 
-// newInProgressError returns the error for a claim on a record leased by another
-// owner.
+// newInProgressError returns the error for a claim on a record leased by another owner.
 func newInProgressError(c Claim) *InProgressError {
 	return &InProgressError{
 		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),

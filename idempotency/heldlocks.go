@@ -10,16 +10,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// heldLocks keeps locks by suspending a call of a [guardaccess.LockFunc] in its own goroutine.
+// heldLocks keeps the locks of pgstore.Hold by suspending a [guardaccess.LockFunc] in a goroutine.
 type heldLocks struct {
-	leases  context.Context           // canceled when a lease ends
-	resume  chan struct{}             // closed to let the call return
-	result  chan callResult[struct{}] // receives how the call ended
-	watcher sync.WaitGroup
+	leases  context.Context           // canceled when the lease of any lock ends
+	resume  chan struct{}             // closed to let the LockFunc release the locks and return
+	result  chan callResult[struct{}] // receives how the LockFunc ended
+	watcher sync.WaitGroup            // tracks the goroutine of watch
 }
 
-// acquireLocks waits for lock until ctx or operation is done. Neither affects the locks afterward.
-// If it succeeds, the caller must call release.
+// acquireLocks calls lock and waits until it holds the locks, or ctx or operation is done. Neither
+// context affects the locks afterward. If it succeeds, the caller must call release.
 func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*heldLocks, error) {
 	if ctx.Err() != nil {
 		return nil, contextError(ctx)
@@ -51,7 +51,7 @@ func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*h
 
 var errNotLocked = errors.New("pgstore: Hold: DoAll returned without calling its function")
 
-// acquireError returns the error of a call that left no locks, or fallback if it has none.
+// acquireError returns the error of a LockFunc that ended without locks, or fallback if it had none.
 func acquireError(res callResult[struct{}], fallback error) error {
 	if _, err := res.propagate(); err != nil {
 		return err
@@ -91,16 +91,16 @@ func (h *heldLocks) release() {
 	h.watcher.Wait()
 }
 
-// A lockContext is the context of a LockFunc. It is canceled with the caller's only during the wait.
+// A lockContext is a LockFunc's context. Hold's context cancels it only until the locks are acquired.
 type lockContext struct {
 	context.Context
-	caller context.Context
+	caller context.Context // the context passed to Hold
 }
 
 // Deadline returns the caller's deadline, by which a Locker paces its attempts.
 func (c lockContext) Deadline() (time.Time, bool) { return c.caller.Deadline() }
 
-// Err prefers the caller's error, so that a deadline is not reported as a cancellation.
+// Err prefers the error of Hold's context, so that a deadline is not reported as a cancellation.
 func (c lockContext) Err() error {
 	err := c.Context.Err()
 	if err != nil && c.caller.Err() != nil {

@@ -7,12 +7,12 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// A leaseCall is one call of a Guard that has a Store.
+// A leaseCall is one call of Do on a Guard that has a Store, and so owns records under a lease.
 type leaseCall struct {
 	guard   *Guard
 	request Request
 
-	ex      *Execution    // of the latest claim; nil before the first
+	ex      *Execution    // the execution for the latest claim; nil before the first
 	claimed clock.Instant // just before the latest claim was sent
 }
 
@@ -70,10 +70,9 @@ func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim,
 	})
 }
 
-// abandonUncertainClaim abandons a claim that received no reply. The store may
-// have applied the claim, which would block the key until the lease expires
-// even though nothing is running. If ctx is done, abandonUncertainClaim waits
-// only briefly for the store and retries in the background.
+// abandonUncertainClaim abandons a claim that got no reply, or whose operation will not execute. If the
+// store applied it, it would block the key until the lease expires although nothing is running. If ctx
+// is done, abandonUncertainClaim waits only briefly for the store and retries in the background.
 func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
 	detached := context.WithoutCancel(ctx)
 	abandonCtx := ctx

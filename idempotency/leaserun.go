@@ -9,8 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// takeOver reconciles the earlier attempts and executes fn only if they are
-// known to have had no effect.
+// takeOver reconciles the earlier attempts, and executes fn only if they certainly had no effect.
 func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Instant, before Record, fn Func) (Result, Info, error) {
 	info := Info{Outcome: Takeover, Attempt: ex.Attempt}
 	detached := context.WithoutCancel(ctx)
@@ -48,6 +47,7 @@ func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Insta
 	return Result{}, info, &UnknownError{verdict.reason, g.config.UnknownRetry, ex.Attempt}
 }
 
+// run executes fn while renewing the lease of ex, and stores the outcome.
 func (g *Guard) run(ctx context.Context, ex *Execution, claimed clock.Instant, fn Func) (Result, Info, error) {
 	detached := context.WithoutCancel(ctx)
 	run, stop := g.startRenewal(detached, ex, claimed)
@@ -63,8 +63,7 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	}
 	begun := g.config.Clock.Now()
 	returned := false
-	// Use a flag instead of recover, to preserve a panic's stack trace and to
-	// detect runtime.Goexit.
+	// Use a flag instead of recover, to keep a panic's stack trace and detect runtime.Goexit.
 	defer func() {
 		elapsed := g.config.Clock.Now().Lower(begun)
 		stop()
@@ -101,14 +100,14 @@ func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
 	})
 }
 
+// abandon tells the store that ex had no effect; see [Store.Abandon].
 func (g *Guard) abandon(ctx context.Context, ex *Execution, p retryPolicy) error {
 	return g.callStore(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
 		return g.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
 	})
 }
 
-// pauseAfterFailure returns the delay before a failed execution may be reconciled.
-// It is zero if a Reconciler is configured.
+// pauseAfterFailure returns the delay before a failed execution's takeover: zero with a Reconciler.
 func (g *Guard) pauseAfterFailure() time.Duration {
 	if g.config.Reconciler != nil {
 		return 0
@@ -116,9 +115,8 @@ func (g *Guard) pauseAfterFailure() time.Duration {
 	return g.config.UnknownRetry
 }
 
-// markUnknown marks the record UNKNOWN and allows a takeover after pause. It
-// recreates a record that the store has lost, because the next attempt would
-// otherwise execute without reconciling.
+// markUnknown marks the record UNKNOWN and allows a takeover after pause. It recreates a record
+// that the store has lost, because the next attempt would otherwise execute without reconciling.
 func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
 	err := g.storeUnknown(ctx, ex, reason, pause)
 	if !errors.Is(err, ErrLeaseLost) || ex.Degraded {

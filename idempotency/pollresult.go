@@ -7,15 +7,15 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// A pollResult is what a claim showed about the execution that duplicates wait for.
+// A pollResult is what one claim showed about the execution that duplicates are waiting for.
 type pollResult struct {
-	claim       Claim
-	fingerprint fingerprint.Print // of the request that the claim answers
+	claim       Claim             // the store's reply to the latest successful poll
+	fingerprint fingerprint.Print // of the request that made the claim
 	sent        clock.Instant     // just before the claim was sent
-	pollFailed  bool              // a later claim failed
+	pollFailed  bool              // the latest poll failed, so claim comes from an earlier one
 }
 
-// pause returns the time to leave between two claims.
+// pause returns the time to wait before the next poll, which is longer after a failure.
 func (s pollResult) pause() time.Duration {
 	if s.pollFailed {
 		return failedPollInterval
@@ -23,9 +23,11 @@ func (s pollResult) pause() time.Duration {
 	return pollInterval
 }
 
-// mayHaveVanished reports whether the record in last is gone, according to a claim that was
-// answered at now, and may have expired or been lost. Only a record that its owner removed proves
-// that the execution had no effect.
+// mayHaveVanished reports whether the awaited record in last may have expired or been lost, so that
+// its duplicates must not execute. claim is the next poll's result, received at now.
+//
+// A missing or replaced record counts as freed by its owner after an execution without effect,
+// unless nearly a retention has passed or, with a Store, the last poll failed.
 func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant) bool {
 	before, after := last.claim.Record, claim.Record
 	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
@@ -44,7 +46,7 @@ func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant)
 	return last.pollFailed || sinceRenewal >= lifetime
 }
 
-// vanishedClaim returns the answer for the duplicates of an execution whose record has vanished.
+// vanishedClaim returns the Undecided claim that duplicates get if mayHaveVanished reports true.
 func vanishedClaim(last Claim) Claim {
 	last.Outcome = Undecided
 	last.Left = minRetryAfter

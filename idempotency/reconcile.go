@@ -48,8 +48,8 @@ func RunAgain(context.Context, Record) (Verdict, error) { return DidNotHappen(),
 // zero value is equivalent to [CannotTell].
 type Verdict struct {
 	kind   verdictKind
-	result Result
-	reason string
+	result Result // set by Happened
+	reason string // set by CannotTell
 }
 
 type verdictKind uint8
@@ -86,8 +86,7 @@ func (v Verdict) String() string {
 
 const noReconciler = "no Reconciler is configured"
 
-// reconcile returns the Reconciler's verdict on r, or CannotTell if there is no
-// Reconciler.
+// reconcile returns the Reconciler's verdict on r, or CannotTell if there is no Reconciler.
 func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	begun := g.config.Clock.Now()
 	v, err := CannotTell(noReconciler), error(nil)

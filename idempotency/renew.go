@@ -23,10 +23,8 @@ type renewer struct {
 	err       error         // why the last renewal failed, or nil
 }
 
-// startRenewal starts renewing ex's lease. The claimed argument is a time at or
-// before the moment the claim was sent. startRenewal returns the execution's
-// context and a function that stops renewal and waits for the goroutine to
-// exit.
+// startRenewal starts renewing ex's lease, whose claim was sent no earlier than claimed. It returns
+// the execution's context, and a function that stops renewal and waits for its goroutine to exit.
 func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
 	run, end := context.WithCancelCause(ctx)
 	work, done := context.WithCancel(ctx)
@@ -47,6 +45,7 @@ func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.I
 	}
 }
 
+// run renews the lease until work is done, the lease is lost or ExecTimeout elapses.
 func (r *renewer) run(work context.Context) {
 	for {
 		next, wait := r.nextAction(r.guard.config.Clock.Now())
@@ -79,9 +78,8 @@ const (
 	timeout
 )
 
-// leaseMargin returns how long before the earliest possible lease expiry an
-// execution is canceled. The store's clock may run faster than the local one, and
-// the execution needs time to stop.
+// leaseMargin returns how long before the earliest possible lease expiry an execution is canceled.
+// The store's clock may run faster than the local one, and the execution needs time to stop.
 func leaseMargin(lease time.Duration) time.Duration { return lease / 10 }
 
 // nextAction returns the action that is due now, or idle and the time to wait.
@@ -107,9 +105,8 @@ func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 	return idle, min(untilTimeout, untilLapse, untilRenewal)
 }
 
-// renew tries once to renew the lease. It returns an error only if the lease is
-// known to be lost. If the store does not reply, the lease remains valid until
-// its last confirmed expiry.
+// renew tries once to renew the lease. It returns an error only if the lease is known to be lost.
+// If the store does not reply, the lease remains valid until its last confirmed expiry.
 func (r *renewer) renew(ctx context.Context) error {
 	c := &r.guard.config
 	sent := c.Clock.Now()

@@ -11,17 +11,16 @@ import (
 
 // retryPolicy limits the number of tries and the total duration of a store call.
 type retryPolicy struct {
-	tries   int
-	timeout time.Duration
+	tries   int           // maximum, including the first
+	timeout time.Duration // for all tries together
 }
 
 // defaultRetry returns the policy for store calls whose outcome matters.
 func (g *Guard) defaultRetry() retryPolicy { return retryPolicy{3, g.config.StoreTimeout} }
 
-// callStore performs a store call, retrying within the limits of p until the
-// call succeeds or the store rejects it (see isDefinite). Store calls are safe
-// to repeat. If no try gets such a reply, the error wraps ErrStoreUnavailable,
-// or the context's error if ctx is done.
+// callStore performs a store call, which is safe to repeat. It retries within the limits of p until
+// the call succeeds or the store rejects it (see isDefinite). If no try gets such a reply, the
+// error wraps ErrStoreUnavailable, or the context's error if ctx is done.
 func (g *Guard) callStore(ctx context.Context, operation, name string, p retryPolicy, call func(context.Context) error) error {
 	_, err := queryStore(ctx, g, operation, name, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
 	return err
@@ -65,8 +64,7 @@ func awaitWithTimeout[T any](ctx context.Context, g *Guard, d time.Duration, cal
 	return await(ctx, g, call)
 }
 
-// isDefinite reports whether err is a reply from the store, as opposed to a failure
-// to get one.
+// isDefinite reports whether err is a reply from the store, as opposed to a failure to get one.
 func isDefinite(err error) bool {
 	for _, reply := range []error{ErrLeaseLost, ErrNotFound, ErrNotUnknown, ErrInvalid} {
 		if errors.Is(err, reply) {

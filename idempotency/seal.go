@@ -10,8 +10,8 @@ import (
 // record's [Key], so an attacker with write access to the store cannot replay
 // one client's response to another. A Seal is safe for concurrent use.
 type Seal struct {
-	first string // ID of the key used for encryption
-	aeads map[string]cipher.AEAD
+	first string                 // ID of the key used for encryption
+	aeads map[string]cipher.AEAD // cipher for each key ID
 }
 
 // A SealKey is a named encryption key for a [Seal].
@@ -55,6 +55,7 @@ func (s *Seal) seal(k Key, plain []byte) []byte {
 	return s.aeads[s.first].Seal(b, nil, plain, []byte(k.String()))
 }
 
+// open decrypts b, which seal returned for the record k. It fails if s is nil or lacks the key.
 func (s *Seal) open(k Key, b []byte) ([]byte, error) {
 	if len(b) < 2 || len(b) < 2+int(b[1]) {
 		return nil, fmt.Errorf("%w: encrypted response is truncated", ErrNotReplayable)
@@ -79,8 +80,7 @@ func (s *Seal) encodeResult(k Key, r Result) []byte {
 	return s.seal(k, r.encode())
 }
 
-// decodeResult parses the bytes b stored under k. If s is not nil, it rejects
-// unencrypted data.
+// decodeResult parses the bytes b stored under k. If s is not nil, it rejects unencrypted data.
 func (s *Seal) decodeResult(k Key, b []byte) (Result, error) {
 	switch {
 	case len(b) > 0 && b[0] == sealed:

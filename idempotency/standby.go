@@ -9,20 +9,21 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// errStandbyStalled ends a surplus wait.
+// errStandbyStalled is the error of a surplus wait that timed out or was refused; see standbyWaits.
 var errStandbyStalled = errors.New("too many replays are waiting for the standby")
 
-// standbyWaits counts the replays that wait for a standby. Those beyond half of the turns are
-// surplus, and give up if the standby stalls. They would otherwise starve the operations that
-// commit without it.
+// standbyWaits counts the replays that wait for a standby, each on a connection. Once they hold
+// half of the pool turns, further ("surplus") replays time out early. They would otherwise starve
+// the operations that commit without the standby.
 type standbyWaits struct {
 	mu      sync.Mutex // guards the fields below
-	n       int
-	stalled bool // a surplus wait has timed out, and the others have not been confirmed
+	n       int        // replays that are waiting
+	stalled bool       // a surplus wait timed out, so others fail at once until a wait succeeds or all end
 }
 
-// begin begins a wait, unless it is surplus and the standby has stalled. conns is the pool's
-// current limit. If begin succeeds, the caller must call end.
+// begin counts a replay's wait for a standby, and reports whether it is surplus: other such waits
+// already hold half of the turns. conns is the pool's limit. A surplus wait fails if w.stalled is
+// set. If begin succeeds, the caller must call end.
 func (w *standbyWaits) begin(conns int) (surplus bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -34,7 +35,7 @@ func (w *standbyWaits) begin(conns int) (surplus bool, err error) {
 	return surplus, nil
 }
 
-// end ends a wait whose result is err.
+// end stops counting a wait whose result is err, and updates w.stalled.
 func (w *standbyWaits) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -47,10 +48,10 @@ func (w *standbyWaits) end(err error) {
 	}
 }
 
-// stallTimeout returns how long a commit may take before its server counts as stalled.
+// stallTimeout returns the short timeout for a surplus wait for the standby, and for retainRecord.
 func (g *Guard) stallTimeout() time.Duration { return min(time.Second, g.config.StoreTimeout/2) }
 
-// awaitStandby ends tx, and returns nil if its record may be replayed.
+// awaitStandby ends tx, and returns nil once a standby has its record, which may then be replayed.
 func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err error) {
 	surplus, err := g.standby.begin(g.txStore.MaxConns())
 	if err != nil {
@@ -70,9 +71,9 @@ func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err 
 	return err
 }
 
-// retainRecord restarts the retention after a failed replay. The caller is told to retry, which
-// would execute the operation again if the outage outlasted the record. If the server stalls or
-// ctx is done, the store call continues in the background.
+// retainRecord restarts a record's retention after its replay has failed to wait for a standby. The
+// caller is told to retry, which would execute the operation again if the outage outlasted the
+// record. After stallTimeout, or once ctx is done, the store call continues in the background.
 func (g *Guard) retainRecord(ctx context.Context, tx guardaccess.ReplayTx) {
 	// Ignore the error, because the next failed replay tries again.
 	awaitWithTimeout(ctx, g, g.stallTimeout(), func(ctx context.Context) (struct{}, error) {

@@ -135,9 +135,8 @@ func (r ClaimRequest) Validate() error {
 	return validateFingerprints(r.Fingerprint, r.Alternates)
 }
 
-// validateFingerprints returns an error unless all the fingerprints are in a
-// form that every store accepts. If the store rejected one instead, its error
-// would be mistaken for an outage.
+// validateFingerprints returns an error unless every store accepts all the fingerprints. If the
+// store rejected one instead, its error would be mistaken for an outage.
 func validateFingerprints(current fingerprint.Print, alternates []fingerprint.Print) error {
 	if err := validateFingerprint(current); err != nil {
 		return err

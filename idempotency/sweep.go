@@ -66,8 +66,7 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	return report, err
 }
 
-// listError attributes a failed listing to ctx if it is done, and otherwise to
-// the store.
+// listError attributes a failed listing to ctx if it is done, and otherwise to the store.
 func listError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("idempotency: list: %w: %w", contextError(ctx), err)
@@ -98,8 +97,7 @@ func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 	return due, nil
 }
 
-// errNotExecuted is returned by the Func that Sweep passes to Do in place of the
-// operation.
+// errNotExecuted is returned by the Func that Sweep passes to Do in place of the operation.
 var errNotExecuted = NoEffect(errors.New("idempotency: Sweep does not execute operations"))
 
 // sweepRecord takes over r as a retry would, but does not execute the operation.

@@ -194,6 +194,7 @@ func (e SweepEvent) String() string {
 	return fmt.Sprintf("%+v", plain(e))
 }
 
+// claimed calls the Claimed hook, if it is set. The methods below do the same for their hooks.
 func (t *Trace) claimed(ctx context.Context, k Key, c Claim, err error) {
 	if t.Claimed != nil {
 		t.Claimed(ClaimEvent{Operation: k.Operation, Key: k.Digest(), Outcome: c.Outcome, Age: c.Age, Err: err, Context: ctx})

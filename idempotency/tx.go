@@ -18,15 +18,16 @@ type txStore = guardaccess.TxStore[ClaimRequest, Claim, Key, Record]
 type txCall struct {
 	guard      *Guard
 	request    Request
-	unrecorded bool            // the request has no record
-	caller     context.Context // of Do
+	unrecorded bool            // the request has no key, and gets only a transaction, without a record
+	caller     context.Context // the context passed to Do
 	arrived    clock.Instant   // when the call began
 
-	ex *Execution     // of the latest claim
-	tx guardaccess.Tx // nil unless the outcome of the latest claim is Created
+	ex *Execution     // the execution for the latest successful claim
+	tx guardaccess.Tx // the open transaction; nil unless the latest claim's outcome is Created
 
-	// replay is set once a claim has found a record that a standby may lack. The claim's result
-	// cannot report that, because the driver may not return in time.
+	// replay is the transaction of a duplicate that waits for a standby. open sets it before the
+	// wait: a timeout loses open's result, but claim must still extend the record's retention and
+	// report ErrNotReplicated.
 	replay atomic.Pointer[guardaccess.ReplayTx]
 }
 
@@ -51,6 +52,7 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	return c.run(context.WithoutCancel(ctx), c.tx, c.ex, fn)
 }
 
+// validate rejects RunDegraded, a Do inside another transactional execution, and a done ctx.
 func (c *txCall) validate(ctx context.Context) error {
 	outer, _ := guardaccess.ScopeOf(ctx).(*txScope)
 	switch {
@@ -64,7 +66,7 @@ func (c *txCall) validate(ctx context.Context) error {
 	return nil
 }
 
-// run calls fn and ends tx.
+// run executes fn, commits or rolls back tx, and then releases locks and runs AfterCommit functions.
 func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn Func) (Result, Info, error) {
 	config := &c.guard.config
 	begun := config.Clock.Now()
@@ -109,8 +111,8 @@ func (c *txCall) run(ctx context.Context, tx guardaccess.Tx, ex *Execution, fn F
 	return result, info, nil
 }
 
-// execute calls fn. It fails if scope forbids a commit, or if fn's result is too late or too large
-// to store.
+// execute calls fn, and returns an error if the transaction must roll back: fn failed, timed out or
+// returned too large a response, or scope.checkCommit failed. It passes ErrReject through.
 func (c *txCall) execute(scope *txScope, ex *Execution, fn Func) (Result, error) {
 	config := &c.guard.config
 	defer scope.cancel(nil)
@@ -135,8 +137,8 @@ func (c *txCall) execute(scope *txScope, ex *Execution, fn Func) (Result, error)
 	return result, err
 }
 
-// commit stores result by calling finish, which is Tx.Commit or Tx.Reject. Its error never
-// matches ErrStoreUnavailable, which would tell the caller that nothing ran.
+// commit stores result and commits by calling finish, which is Tx.Commit or Tx.Reject. Its error
+// never matches ErrStoreUnavailable, which would tell the caller that nothing was executed.
 func (c *txCall) commit(ctx context.Context, scope *txScope, finish func(context.Context, []byte, func() error) error, result Result) error {
 	response := c.guard.encodeResult(c.request.Key, result)
 	err := c.end(ctx, "complete", func(ctx context.Context) error { return finish(ctx, response, scope.checkCommit) })
@@ -150,7 +152,7 @@ func (c *txCall) commit(ctx context.Context, scope *txScope, finish func(context
 	return fmt.Errorf("%w: %w", unknown, err)
 }
 
-// commitOutcome interprets the error of txCall.commit.
+// commitOutcome returns what the error of txCall.commit shows about the operation's writes.
 func commitOutcome(err error) txOutcome {
 	switch {
 	case err == nil:
@@ -166,7 +168,7 @@ func (c *txCall) rollback(ctx context.Context, tx guardaccess.Tx) error {
 	return c.end(ctx, "abandon", tx.Rollback)
 }
 
-// end makes the store call that ends the transaction.
+// end runs call, which commits or rolls back, for at most StoreTimeout, and traces it as step.
 func (c *txCall) end(ctx context.Context, step string, call func(context.Context) error) error {
 	g := c.guard
 	begun := g.config.Clock.Now()

@@ -9,24 +9,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// A txScope implements [guardaccess.Scope]. It holds what an operation ties to the end of its
-// transaction.
+// A txScope implements [guardaccess.Scope]. It holds an operation's locks from pgstore.Hold and its
+// AfterCommit functions until its transaction ends.
 type txScope struct {
 	guard  *Guard
 	tx     guardaccess.Tx
-	ctx    context.Context         // of the operation
+	ctx    context.Context         // the context passed to the operation
 	cancel context.CancelCauseFunc // cancels ctx, which interrupts tx
 
-	afterCommit commitQueue
+	afterCommit commitQueue // functions to run once tx has committed
 
 	mu       sync.Mutex // guards the fields below
 	returned bool       // the operation has returned
 	waiting  bool       // Hold is waiting for locks
 	locks    *heldLocks // nil until Hold succeeds
-	mistake  error      // forces a rollback
+	mistake  error      // how the operation misused Hold; if set, it forces a rollback
 }
 
-// A txOutcome says what became of an operation's writes.
+// A txOutcome says whether an operation's writes are committed, are not, or may yet be.
 type txOutcome uint8
 
 const (
@@ -90,7 +90,7 @@ func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
 	return nil
 }
 
-// beginWait checks that the operation may wait for locks. If so, the caller must call endWait.
+// beginWait returns an error if Hold may not wait for locks. Otherwise Hold must call endWait later.
 func (s *txScope) beginWait() error {
 	s.mu.Lock() // also keeps the Guard from using tx during the query
 	defer s.mu.Unlock()
@@ -114,13 +114,15 @@ func (s *txScope) beginWait() error {
 	return nil
 }
 
+// endWait records that Hold is no longer waiting for locks.
 func (s *txScope) endWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = false
 }
 
-// adoptLocks makes the commit depend on locks. It reports false if the operation has returned.
+// adoptLocks keeps locks until the transaction ends, and cancels the operation if one is lost. If
+// the operation has already returned, it does nothing and reports false.
 func (s *txScope) adoptLocks(locks *heldLocks) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,8 +146,8 @@ func (s *txScope) isRunning() bool {
 	return !s.returned
 }
 
-// checkCommit returns an error if the transaction must not commit, whatever the operation's result.
-// The operation must have returned, so that the fields no longer change.
+// checkCommit returns an error if the operation misused Hold or lost a lock, and so must not
+// commit. The operation must have returned, so that the fields no longer change.
 func (s *txScope) checkCommit() error {
 	if s.mistake != nil {
 		return s.mistake
@@ -156,7 +158,7 @@ func (s *txScope) checkCommit() error {
 	return nil
 }
 
-// close releases the locks of a transaction that has ended, and runs what follows its commit.
+// close releases the locks of an ended transaction and, if it committed, runs s.afterCommit.
 func (s *txScope) close(outcome txOutcome) {
 	s.releaseLocks(outcome)
 	if outcome == committed {
@@ -164,6 +166,7 @@ func (s *txScope) close(outcome txOutcome) {
 	}
 }
 
+// releaseLocks releases the locks of Hold, but only after uncertainHold if a commit may be running.
 func (s *txScope) releaseLocks(outcome txOutcome) {
 	if s.locks == nil {
 		return

@@ -10,9 +10,8 @@ import (
 // it tolerates a Lister that yields a record twice.
 type keySet map[Key]struct{}
 
-// listUnknown returns the keys of all records whose outcome is unknown, given
-// the result of the previous sweep. It lists each unfinished state separately,
-// because an unfiltered listing would read every stored response.
+// listUnknown returns the keys of all records whose outcome is unknown, given those of the previous
+// sweep. It lists each unfinished state separately, to avoid reading every stored response.
 func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (keySet, error) {
 	keys := keySet{}
 	for _, state := range []State{StateUnknown, StateInProgress} {
@@ -50,7 +49,7 @@ func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (
 // An unknownTracker remembers the unknown records of a Guard's latest sweep.
 type unknownTracker struct {
 	mu   sync.Mutex // guards keys and orders the calls to the Swept hook
-	keys keySet     // replaced, never modified
+	keys keySet     // records whose outcome was unknown at the latest sweep; replaced, never modified
 }
 
 func (u *unknownTracker) latest() keySet {
@@ -59,7 +58,7 @@ func (u *unknownTracker) latest() keySet {
 	return u.keys
 }
 
-// publish makes keys the latest result and passes its counts to hook.
+// publish saves keys as the latest sweep's unknown records, and passes their counts to hook.
 func (u *unknownTracker) publish(ctx context.Context, keys keySet, report SweepReport, hook func(SweepEvent)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// pollInterval separates the claims of a waitRoom. A claim may need a second call to end it,
-	// so a room makes at most 40 store calls a second.
+	// pollInterval is the pause between the claims with which a waitRoom polls. Ending a claim may
+	// take a second store call, so a room makes at most 40 calls a second.
 	pollInterval = 50 * time.Millisecond
 
-	// failedPollInterval follows a claim that failed, which takes up to four calls.
+	// failedPollInterval is the pause after a failed claim, which takes up to four store calls.
 	failedPollInterval = 4 * pollInterval
 
-	// burstTimeout is how long a new call waits for the claim of an identical call.
+	// burstTimeout is how long a new call waits for an identical call's claim to return.
 	burstTimeout = 250 * time.Millisecond
 
 	// claimGrace is how long a claim may continue after its caller has given up. A canceled claim
@@ -24,7 +24,7 @@ const (
 	claimGrace = 250 * time.Millisecond
 )
 
-// withWait returns a view of g for HTTP, whose duplicates wait up to d for the running execution.
+// withWait returns a copy of g for HTTP, whose duplicates wait up to d for the running execution.
 func (g *Guard) withWait(d time.Duration) *Guard {
 	view := *g
 	view.servesHTTP = true
@@ -32,10 +32,11 @@ func (g *Guard) withWait(d time.Duration) *Guard {
 	return &view
 }
 
-// claimOrJoin joins the room for id if an execution is running. Otherwise it returns the result of
-// the caller's own claim.
+// claimOrJoin joins and returns the waitRoom for id if another execution is running. Otherwise it
+// returns a nil room and the result of the caller's own claim.
 func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
-	// A burst needs only two claims: one starts the execution, and the next opens the room.
+	// Let identical calls claim first, so that a burst sends only two claims: one starts the
+	// execution, and the next opens the room.
 	for range 2 {
 		earlierClaimDone := g.rooms.startClaim(id)
 		if earlierClaimDone == nil {
@@ -60,8 +61,8 @@ func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer
 	return g.rooms.join(id, pollResult{claim: claim, fingerprint: r.Fingerprint, sent: sent}), Claim{}, nil
 }
 
-// waitInRoom waits until the caller owns the key, room is settled or waiting is done. It then
-// leaves the room.
+// waitInRoom waits until the caller owns the key, a poll finds no execution in progress, or waiting
+// is done. It then leaves room, and returns the latest poll result.
 func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	defer g.rooms.leave(room)
 	select {
@@ -74,10 +75,11 @@ func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Reque
 	return room.latest()
 }
 
-// pollKey marks the context of a claim that poll makes.
+// pollKey is the context key that marks a claim as the poll of a waiting duplicate.
 type pollKey struct{}
 
-// poll implements waitInRoom for the member that holds room.pollLock.
+// poll repeats the claim for all members of room, and publishes each result. It returns when the
+// caller owns the key, no execution is in progress, or waiting is done. It requires room.pollLock.
 func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
 	for {
 		last := room.latest()
@@ -119,7 +121,7 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 	}
 }
 
-// claimWithGrace calls c.claim with a context that ends claimGrace after ctx.
+// claimWithGrace calls c.claim with a context that is canceled claimGrace after ctx is done.
 func claimWithGrace(ctx context.Context, c claimer) (Claim, error) {
 	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

@@ -8,37 +8,37 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// A roomID identifies the calls to which a store gives the same answer while an execution runs.
+// A roomID identifies the duplicates that can share a waitRoom, because their claims get one outcome.
 type roomID struct {
 	key         Key
-	fingerprint fingerprint.Print
+	fingerprint fingerprint.Print // empty if the Guard is transactional
 }
 
 // A waitRoom holds this process's duplicates of one running execution. One of them at a time polls
 // the store for all.
 type waitRoom struct {
 	id      roomID
-	members int // guarded by waitRooms.mu
+	members int // number of calls that wait in the room; guarded by waitRooms.mu
 
-	pollLock chan struct{} // full while a member polls
-	polled   clock.Instant // when the latest claim ended; guarded by pollLock
+	pollLock chan struct{} // a mutex: full while one waiting call polls the store for all
+	polled   clock.Instant // when the latest poll of the store ended; guarded by pollLock
 
-	result  atomic.Pointer[pollResult]
-	decided chan struct{} // closed once result shows no running execution
+	result  atomic.Pointer[pollResult] // of the latest poll
+	decided chan struct{}              // closed once a poll finds no execution in progress
 }
 
 func (r *waitRoom) latest() pollResult { return *r.result.Load() }
 
-// waitRooms holds the rooms that have members and are not settled.
+// waitRooms holds a waitRoom for each running execution that has duplicates waiting in this process.
 type waitRooms struct {
-	mu   sync.Mutex // guards open
-	open map[roomID]*waitRoom
+	mu   sync.Mutex           // guards open
+	open map[roomID]*waitRoom // rooms in which duplicates still wait
 
-	claims sync.Map // from roomID to a channel that endClaim closes
+	claims sync.Map // claims in flight: maps a roomID to a channel that endClaim closes
 }
 
-// startClaim announces a claim that may open the room for id, and returns nil. The caller must then
-// call endClaim. If another such claim is in flight, it returns a channel that is closed at its end.
+// startClaim registers the caller's claim for id and returns nil; the caller must then call endClaim. If
+// another claim for id is in flight, it instead returns a channel that is closed when that one ends.
 func (w *waitRooms) startClaim(id roomID) <-chan struct{} {
 	ended, loaded := w.claims.LoadOrStore(id, make(chan struct{}))
 	if !loaded {
@@ -47,12 +47,13 @@ func (w *waitRooms) startClaim(id roomID) <-chan struct{} {
 	return ended.(chan struct{})
 }
 
+// endClaim wakes the calls that wait for the claim that startClaim registered.
 func (w *waitRooms) endClaim(id roomID) {
 	ended, _ := w.claims.LoadAndDelete(id)
 	close(ended.(chan struct{}))
 }
 
-// joinOpen joins the room for id, or returns nil if there is none.
+// joinOpen adds the caller to the duplicates that wait in the room for id, or returns nil if none do.
 func (w *waitRooms) joinOpen(id roomID) *waitRoom {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,7 +65,7 @@ func (w *waitRooms) joinOpen(id roomID) *waitRoom {
 	return room
 }
 
-// join joins the room for id. If there is none, it opens one that starts from s.
+// join is like joinOpen, but creates a missing room, with s as its first poll result.
 func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -90,8 +91,8 @@ func (w *waitRooms) leave(room *waitRoom) {
 	}
 }
 
-// publish makes s the latest pollResult of room, and settles the room unless an execution is running.
-// The caller must hold room.pollLock.
+// publish makes s the latest poll result of room. If s shows no execution in progress, it wakes the
+// waiting duplicates and admits no more. The caller must hold room.pollLock.
 func (w *waitRooms) publish(room *waitRoom, s pollResult) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

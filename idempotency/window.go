@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// withWindow returns a view of g for windowed requests, whose Key.Value is a digest of their
-// content. No store can shorten a retention, so a record never has more than window left. It
-// expires at the moment when it would otherwise need a Reconciler.
+// withWindow returns a copy of g for windowed requests, whose Key.Value is a digest of their
+// content. Lease, Retention and UnknownRetry all equal window, because no store can shorten a
+// retention later. An interrupted record therefore expires instead of needing a Reconciler.
 func (g *Guard) withWindow(window time.Duration) *Guard {
 	view := *g
 	view.windowed = true
@@ -24,7 +24,7 @@ func (g *Guard) withWindow(window time.Duration) *Guard {
 	return &view
 }
 
-// recordKey returns the key of the record for a request with key k.
+// recordKey returns the key to store for a request with key k. A windowed record gets a prefix.
 func (g *Guard) recordKey(k Key) Key {
 	if g.windowed {
 		k.Value = guardaccess.WindowedPrefix + k.Value
@@ -32,8 +32,8 @@ func (g *Guard) recordKey(k Key) Key {
 	return k
 }
 
-// executionKey returns the key that an operation sees, given that of its record. Operations use it
-// as a unique key, so a digest of the content would reject a deliberate repetition forever.
+// executionKey returns the Execution.Key for a record's key. If windowed, its Value is random:
+// operations use it as a unique key, so a content digest would reject deliberate repeats forever.
 func (g *Guard) executionKey(record Key) Key {
 	if g.windowed {
 		record.Value = rand.Text()

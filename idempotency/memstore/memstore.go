@@ -21,7 +21,7 @@ import (
 // use. Expired records are evicted incrementally during claims.
 type Store struct {
 	clock clock.Clock
-	begun clock.Instant
+	begun clock.Instant // when the Store was created
 
 	mu      sync.Mutex // guards records
 	records map[idempotency.Key]*record
@@ -131,8 +131,7 @@ func (rec *record) setLease(now time.Time, lease, retention time.Duration) {
 	rec.extendRetention(now, retention)
 }
 
-// extendRetention ensures that the record expires no earlier than retention after
-// now.
+// extendRetention ensures that the record expires no earlier than retention after now.
 func (rec *record) extendRetention(now time.Time, retention time.Duration) {
 	if until := now.Add(retention); until.After(rec.ExpiresAt) {
 		rec.ExpiresAt = until

@@ -58,7 +58,7 @@ func (s *Store) Check(ctx context.Context) error {
 
 // checkScripts returns an error if master refuses the commands that run scripts.
 func checkScripts(ctx context.Context, master redis.UniversalClient, key string) error {
-	// Script.Run would not try EVAL if the key is denied.
+	// Call both commands directly: if an ACL denies the key, Script.Run would never reach EVAL.
 	err := getScript.Eval(ctx, master, []string{key}).Err()
 	if !isCommandRefused(err) || hasScripts(ctx, master) {
 		err = getScript.EvalSha(ctx, master, []string{key}).Err()
@@ -69,9 +69,9 @@ func checkScripts(ctx context.Context, master redis.UniversalClient, key string)
 	return nil
 }
 
-// hasScripts reports whether the scripts of a request are loaded, so that it needs
-// no EVAL. SCRIPT EXISTS would need a further permission. Without a key, a loaded
-// script fails at its first read.
+// hasScripts reports whether the claim and complete scripts are loaded, so that a request needs no
+// EVAL. SCRIPT EXISTS would need a further permission, so it runs them without a key, which makes a
+// loaded script fail harmlessly at its first read.
 func hasScripts(ctx context.Context, master redis.UniversalClient) bool {
 	for _, script := range []*redis.Script{claimScript, completeScript} {
 		if redis.HasErrorPrefix(script.EvalSha(ctx, master, nil).Err(), "NOSCRIPT") {
@@ -103,8 +103,7 @@ func isCommandDenied(err error) bool {
 	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run the")
 }
 
-// checkClientTimeouts returns an error if client is known to ignore context
-// deadlines.
+// checkClientTimeouts returns an error if client is known to ignore context deadlines.
 func checkClientTimeouts(client redis.UniversalClient) error {
 	enabled := true
 	switch c := client.(type) {
@@ -119,8 +118,7 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 	return nil
 }
 
-// checkServerInfo returns an error if the INFO fields show that the server is
-// unsuitable for storing records.
+// checkServerInfo returns an error if the INFO fields show a server that is unfit to store records.
 func checkServerInfo(fields map[string]string) error {
 	if fields["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
 		return errors.New("redisstore: server is loading its data: check again when it has finished")

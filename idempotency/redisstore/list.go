@@ -35,8 +35,7 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
-// listMaster yields the records on one server and reports whether iteration should
-// continue.
+// listMaster yields the records on one server and reports whether iteration should continue.
 func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempotency.Filter, yield func(idempotency.Record, error) bool) bool {
 	var cursor uint64
 	for {
@@ -69,9 +68,8 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 	}
 }
 
-// skipCompleted filters the Redis keys of completed records out of names,
-// unless f can match completed records. This avoids reading those records,
-// which are the majority and hold large responses.
+// skipCompleted removes the Redis keys of completed records from names, unless f can match them.
+// This avoids reading those records, which are the majority and hold large responses.
 func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f idempotency.Filter) []string {
 	matchesCompleted := !f.Due && (f.State == 0 || f.State == idempotency.StateSuccess)
 	if matchesCompleted || len(names) == 0 {

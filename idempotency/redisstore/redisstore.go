@@ -61,7 +61,7 @@ type Config struct {
 // use.
 type Store struct {
 	client redis.UniversalClient
-	prefix string
+	prefix string // starts every Redis key: Config.KeyPrefix and a colon
 }
 
 // New returns a Store that uses client. The caller is responsible for closing
@@ -75,8 +75,7 @@ func New(client redis.UniversalClient, c Config) *Store {
 }
 
 func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) *redis.Cmd {
-	// The client may resend the command after a lost reply. Every script is
-	// safe to run twice.
+	// The client may resend the command after a lost reply. Every script is safe to run twice.
 	cmd := script.Run(ctx, s.client, []string{s.prefix + k.String()}, args...)
 	if err := cmd.Err(); err != nil {
 		cmd.SetErr(redactedError{err})
@@ -168,6 +167,7 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record,
 	return record, err
 }
 
+// formatBool returns b as a script argument: "1" or "".
 func formatBool(b bool) string {
 	if b {
 		return "1"
@@ -175,14 +175,14 @@ func formatBool(b bool) string {
 	return ""
 }
 
-// millis returns d in milliseconds, rounded up so that a lease is never shorter
-// than requested. Values near the maximum Duration are clamped so that the
-// result can be converted back without overflow.
+// millis returns d in milliseconds, rounded up so that a lease is never shorter than requested. It
+// clamps values near the maximum Duration, so that the result converts back without overflow.
 func millis(d time.Duration) int64 {
 	d = min(d, math.MaxInt64-time.Millisecond)
 	return int64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
+// readClaim parses a reply of claim.lua.
 func readClaim(k idempotency.Key, reply []any) (idempotency.Claim, error) {
 	if len(reply) < 2 {
 		return idempotency.Claim{}, malformedReplyError(reply)
@@ -205,8 +205,7 @@ var states = map[string]idempotency.State{
 	"P": idempotency.StateInProgress, "S": idempotency.StateSuccess, "U": idempotency.StateUnknown,
 }
 
-// readRecord parses the record and the server's time from a reply of claim.lua
-// or get.lua.
+// readRecord parses the record and the server's time from a reply of claim.lua or get.lua.
 func readRecord(k idempotency.Key, reply []any) (idempotency.Record, time.Time, error) {
 	if len(reply) != 10 {
 		return idempotency.Record{}, time.Time{}, malformedReplyError(reply)
@@ -242,8 +241,7 @@ func malformedReplyError(reply []any) error {
 	return fmt.Errorf("redisstore: malformed script reply (%d elements)", len(reply))
 }
 
-// parseKey returns the record key for the Redis key name, and whether name belongs
-// to this store.
+// parseKey returns the record key for the Redis key name, and whether name belongs to this store.
 func (s *Store) parseKey(name string) (idempotency.Key, bool) {
 	text, ours := strings.CutPrefix(name, s.prefix)
 	k, err := idempotency.ParseKey(text)

@@ -115,8 +115,7 @@ func testClaimRacesWithAbandon(t *fixture) {
 	}
 }
 
-// wantMismatch checks that claims with printY are rejected and leave the record
-// unchanged.
+// wantMismatch checks that claims with printY are rejected and leave the record unchanged.
 func (t *fixture) wantMismatch(state string) {
 	t.Helper()
 	t.wantUnchanged(func() {
@@ -228,8 +227,7 @@ func testRenew(t *fixture) {
 }
 
 func testKeysDoNotCollide(t *fixture) {
-	// These keys would collide if their fields were joined without correct
-	// escaping.
+	// These keys would collide if their fields were joined without correct escaping.
 	keys := []idempotency.Key{
 		{Operation: "a:b", Principal: "c", Value: t.key.Value},
 		{Operation: "a", Principal: "b:c", Value: t.key.Value},

@@ -45,8 +45,7 @@ func (m *model) elapse(d time.Duration) {
 
 func (m *model) deleteRecord() { *m = model{now: m.now} }
 
-// claim applies a claim and returns the expected outcome, attempt number and
-// state.
+// claim applies a claim and returns the expected outcome, attempt number and state.
 func (m *model) claim(owner idempotency.Token, print fingerprint.Print) (idempotency.Outcome, int64, idempotency.State) {
 	switch {
 	case !m.exists:

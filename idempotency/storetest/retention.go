@@ -86,8 +86,7 @@ func testExpiredRecord(t *fixture) {
 	}
 }
 
-// testMaxDuration checks that the largest Duration does not overflow and
-// produce an expiry time in the past.
+// testMaxDuration checks that the largest Duration does not overflow into an expiry in the past.
 func testMaxDuration(t *fixture) {
 	const forever = time.Duration(math.MaxInt64)
 	const century = 100 * 365 * 24 * time.Hour

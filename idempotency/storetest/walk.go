@@ -86,9 +86,8 @@ func (w *randomWalk) step() {
 			w.model.deleteRecord()
 			w.log = append(w.log, "forget")
 		default:
-			// These durations never add up to exactly a lease, pause or
-			// retention period, so the result does not depend on real elapsed
-			// time.
+			// These durations never add up to exactly a lease, pause or retention period, so the
+			// result does not depend on real elapsed time.
 			d := 7 * time.Minute
 			if long {
 				d = 13 * time.Hour
@@ -136,8 +135,7 @@ func (w *randomWalk) checkRecord() {
 		[]any{w.print, w.state, w.model.attempt, w.response}, "get")
 }
 
-// unwrapSentinel returns the sentinel error that err wraps, or err if there is
-// none.
+// unwrapSentinel returns the sentinel error that err wraps, or err if there is none.
 func unwrapSentinel(err error) error {
 	for _, known := range []error{idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
 		if errors.Is(err, known) {
