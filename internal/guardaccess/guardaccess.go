@@ -1,5 +1,8 @@
 // Package guardaccess lets this module's packages use the parts of an idempotency.Guard that
-// are not in its API.
+// are not in its API. Package idempotency defines record, claim, tombstone and windowed.
+//
+// A view is a copy of a Guard with other settings and the same state. A transactional Guard commits
+// a record together with the operation's writes, in a Tx from a TxStore, which pgstore implements.
 package guardaccess
 
 import (
@@ -8,7 +11,7 @@ import (
 )
 
 // Internals implements ForHTTP and ForTxStore. Package idempotency sets it, and checks both at
-// compile time. It imports this package, so the interfaces take its types as parameters.
+// compile time. That package imports this one, so the interfaces take its types as parameters.
 var Internals any
 
 // ForHTTP holds the functions that package httpguard uses.

@@ -5,7 +5,8 @@ import (
 	"errors"
 )
 
-// A Scope links the context of an execution to its transaction. It is safe for concurrent use.
+// A Scope links an execution's context to its transaction, for pgstore.Tx, Hold and AfterCommit. It
+// is safe for concurrent use.
 type Scope interface {
 	// Handle returns the result of Tx.Handle.
 	Handle() any
@@ -30,8 +31,7 @@ var (
 	ErrLockEnded = errors.New("pgstore: a lease of Hold ended before the commit")
 )
 
-// A HoldMistake says how an operation misused Hold, which forces a rollback. The text is sent to
-// HTTP clients.
+// A HoldMistake is a misuse of pgstore.Hold, which forces a rollback. HTTP clients see its text.
 type HoldMistake string
 
 func (m HoldMistake) Error() string { return "the operation " + string(m) }

@@ -30,7 +30,7 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	Get(ctx context.Context, k Key) (Record, error)
 
 	// DeleteExpired deletes up to limit expired records and returns their number. It keeps a
-	// windowed record for expiryGrace after its expiry.
+	// windowed record for expiryGrace after its expiry, for duplicates that were delayed.
 	DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error)
 }
 
@@ -48,7 +48,7 @@ type Tx interface {
 	// just before it sends COMMIT, and rolls back if that fails.
 	Commit(ctx context.Context, response []byte, check func() error) error
 
-	// Reject is like Commit, but first undoes the operation's writes.
+	// Reject commits only the record: it undoes the operation's writes, and then acts like Commit.
 	Reject(ctx context.Context, response []byte, check func() error) error
 
 	// Rollback undoes the operation's writes and the claim.
@@ -74,8 +74,8 @@ type ReplayTx interface {
 }
 
 var (
-	// ErrReject asks the Guard to end with Tx.Reject. An idempotency.Func returns it, unwrapped,
-	// together with the result to store.
+	// ErrReject asks the Guard to undo the operation's writes but commit its record, with Tx.Reject. An
+	// idempotency.Func returns it, unwrapped, together with the result that retries will get.
 	ErrReject = errors.New("the request was rejected")
 
 	// ErrRolledBack indicates that a transaction is known not to have committed.
@@ -87,7 +87,7 @@ var (
 	// ErrNotReplicated indicates that a duplicate found a result, but its wait for the standby failed.
 	ErrNotReplicated = errors.New("an earlier call has committed, but the synchronous standby did not confirm it")
 
-	// ErrEnded indicates that the operation ended the transaction, which may have committed.
+	// ErrEnded indicates that the operation itself committed or rolled back, so its writes may stand.
 	ErrEnded = errors.New("the operation called Commit or Rollback, which only the guard may do")
 
 	// ErrStatementFailed indicates that the transaction could not commit because the operation
