@@ -39,9 +39,9 @@ func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next htt
 	serveCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
 }
 
-// decline passes on a request that Idempotent does not guard. If SubmitOnce left
+// offerToSubmitOnce passes on a request that Idempotent does not guard. If SubmitOnce left
 // the request to Idempotent, it is served under SubmitOnce's lock.
-func (i *idempotent) decline(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (i *idempotent) offerToSubmitOnce(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	d := delegationOf(r)
 	switch {
 	case isSafeMethod(r.Method) || RunOf(r.Context()) != nil: // needs no guard, or already has one

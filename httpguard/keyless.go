@@ -16,7 +16,7 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 		i.keyMissingProblem().write(w, r, i.DocsURL)
 		return
 	}
-	i.decline(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	i.offerToSubmitOnce(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasWindow := i.windowGuard != nil && RunOf(r.Context()) == nil
 		if !hasWindow && !i.transactional {
 			next.ServeHTTP(w, r)
