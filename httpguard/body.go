@@ -48,9 +48,9 @@ type bufferedBody struct {
 
 func (*bufferedBody) Close() error { return nil }
 
-// restoreBody makes buffered, which a custom function may have read, the unread body of r.
+// rewindBody makes buffered, which a custom function may have read, the unread body of r.
 // If that function has replaced r.Body, the replacement stays unless it is used up.
-func restoreBody(r *http.Request, buffered *bufferedBody) {
+func rewindBody(r *http.Request, buffered *bufferedBody) {
 	if r.Body != buffered && r.Body != nil {
 		rest := bufio.NewReader(r.Body)
 		if _, err := rest.Peek(1); err != io.EOF {
@@ -65,11 +65,11 @@ func restoreBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// restorePlainBody is like restoreBody, but leaves any replacement other than a size limit
+// rewindUnlessReplaced is like rewindBody, but leaves any replacement other than a size limit
 // alone. The handler may rely on its type, and it may be empty on purpose.
-func restorePlainBody(r *http.Request, buffered *bufferedBody) {
+func rewindUnlessReplaced(r *http.Request, buffered *bufferedBody) {
 	if r.Body == buffered || reflect.TypeOf(r.Body) == limitedBodyType {
-		restoreBody(r, buffered)
+		rewindBody(r, buffered)
 	}
 }
 

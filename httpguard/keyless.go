@@ -48,7 +48,7 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
-	restoreBody(r, buffered)
+	rewindBody(r, buffered)
 	i.runOrReplay(w, r, c, next)
 }
 

@@ -47,7 +47,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	defer removeKept()
 	buffered := r.Body.(*bufferedBody)
 	operation := shortenKeyPart(i.Operation(r))
-	restorePlainBody(r, buffered)
+	rewindUnlessReplaced(r, buffered)
 	info, err := guardInternals.DoUnrecorded(ctx, c.guard, operation, shortenKeyPart(principal),
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
