@@ -14,10 +14,10 @@ type content struct {
 	kind string // media type; empty if missing or malformed
 	text []byte // bytes to compare
 
-	// form is "parts" if text holds normalized multipart parts, "bytes" if it
+	// representation is "parts" if text holds normalized multipart parts, "bytes" if it
 	// holds decompressed JSON that failed strict parsing, and otherwise empty.
 	// It is hashed so that different representations cannot collide.
-	form string
+	representation string
 
 	// hasLegacy reports whether the body may have a different legacy fingerprint,
 	// which older versions computed from the raw body. Stored records may still
@@ -129,7 +129,7 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 			return c, nil
 		}
 		c.text = parts
-		c.form = "parts"
+		c.representation = "parts"
 		c.hasLegacy = true
 		c.opaque = opaque
 	default:
@@ -146,7 +146,7 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalizeContent(contentType, "", plain)
 	if err != nil {
-		c.form = "bytes"
+		c.representation = "bytes"
 		c.opaque = true
 	}
 	c.hasLegacy = true

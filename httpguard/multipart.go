@@ -59,15 +59,15 @@ func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byt
 			}
 		}
 	}
-	form := "bytes"
+	representation := "bytes"
 	if part.FileName() == "" {
 		c, err := n.normalizeContent(part.Header.Get("Content-Type"), "", body)
 		if err == nil {
-			body, form = n.scheme.Text(c.text), c.form
+			body, representation = n.scheme.Text(c.text), c.representation
 		}
 		opaque = err != nil || c.opaque
 	}
-	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(form)), body), opaque
+	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(representation)), body), opaque
 }
 
 // normalizePartHeader returns the canonical value of a part's header and reports
