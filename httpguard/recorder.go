@@ -29,14 +29,14 @@ type recorder struct {
 	header http.Header // headers that the handler modifies
 	limit  int64
 
-	status   int         // zero until a status is written
-	implied  bool        // the status defaulted to 200
-	snapshot http.Header // snapshot of header when the status was written
-	declared int64       // Content-Length set by the handler, or -1
-	written  int64       // body bytes written so far
-	body     bytes.Buffer
-	flushed  int  // body length at the first Flush, or -1
-	sent     bool // sending to the client has started
+	status         int         // zero until a status is written
+	implied        bool        // the status defaulted to 200
+	snapshot       http.Header // snapshot of header when the status was written
+	declaredLength int64       // Content-Length set by the handler, or -1
+	countedLength  int64       // body bytes written so far
+	body           bytes.Buffer
+	flushed        int  // body length at the first Flush, or -1
+	sent           bool // sending to the client has started
 
 	answered bool // the handler has written a status or a body
 	closed   bool // the response is a problem, to which a router must not append
@@ -47,7 +47,7 @@ type recorder struct {
 }
 
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
-	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declared: -1, flushed: -1}
+	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushed: -1}
 }
 
 // newTxRecorder returns a recorder that sends no final response until finish is called.
@@ -96,7 +96,7 @@ func (r *recorder) setStatus(status int) {
 	r.status = status
 	r.snapshot = r.header.Clone()
 	if n, err := strconv.ParseInt(r.header.Get("Content-Length"), 10, 64); err == nil && n >= 0 {
-		r.declared = n
+		r.declaredLength = n
 	}
 }
 
@@ -116,8 +116,8 @@ func (r *recorder) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		r.implied = false // an empty write commits the current headers
 	}
-	r.written += int64(len(p))
-	if r.declared >= 0 && r.written > r.declared {
+	r.countedLength += int64(len(p))
+	if r.declaredLength >= 0 && r.countedLength > r.declaredLength {
 		return 0, http.ErrContentLength // buffering p would make the server reject the whole body
 	}
 	switch {
@@ -215,8 +215,8 @@ func (r *recorder) response(allowed map[string]bool) (response Response, complet
 	if kind := r.sniffContentType(); kind != "" {
 		response.Header.Set("Content-Type", kind)
 	}
-	if r.declared >= 0 {
-		response.Header.Set("Content-Length", strconv.FormatInt(r.declared, 10))
+	if r.declaredLength >= 0 {
+		response.Header.Set("Content-Length", strconv.FormatInt(r.declaredLength, 10))
 	}
 	if r.flushed >= 0 {
 		response.Header.Set("Transfer-Encoding", "chunked")
