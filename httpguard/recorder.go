@@ -35,7 +35,7 @@ type recorder struct {
 	declaredLength int64       // Content-Length set by the handler, or -1
 	countedLength  int64       // body bytes written so far
 	body           bytes.Buffer
-	flushed        int  // body length at the first Flush, or -1
+	flushedAt      int  // body length at the first Flush, or -1
 	sent           bool // sending to the client has started
 
 	answered bool // the handler has written a status or a body
@@ -47,7 +47,7 @@ type recorder struct {
 }
 
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
-	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushed: -1}
+	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushedAt: -1}
 }
 
 // newTxRecorder returns a recorder that sends no final response until finish is called.
@@ -152,14 +152,14 @@ func (r *recorder) sendBuffered() error {
 	}
 	body := r.body.Bytes()
 	r.body = bytes.Buffer{} // free the buffer: the handler may run much longer
-	if r.flushed >= 0 {
+	if r.flushedAt >= 0 {
 		// Reproduce the handler's flush, so that the server omits
 		// Content-Length and sniffs the type only from the preceding bytes.
-		if err := writeBody(r.w, body[:r.flushed]); err != nil {
+		if err := writeBody(r.w, body[:r.flushedAt]); err != nil {
 			return err
 		}
 		http.NewResponseController(r.w).Flush() // harmless if unsupported
-		body = body[r.flushed:]
+		body = body[r.flushedAt:]
 	}
 	return writeBody(r.w, body)
 }
@@ -175,7 +175,7 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 }
 
 // isSilent reports whether the handler has neither written nor flushed a response.
-func (r *recorder) isSilent() bool { return !r.answered && r.flushed < 0 }
+func (r *recorder) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 
 // abort discards the buffered response of a handler that panicked, and leaves the
 // answer to whoever recovers. Routers write that answer to the recorder.
@@ -218,7 +218,7 @@ func (r *recorder) response(allowed map[string]bool) (response Response, complet
 	if r.declaredLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(r.declaredLength, 10))
 	}
-	if r.flushed >= 0 {
+	if r.flushedAt >= 0 {
 		response.Header.Set("Transfer-Encoding", "chunked")
 	}
 	return response, !r.sent
@@ -228,8 +228,8 @@ func (r *recorder) response(allowed map[string]bool) (response Response, complet
 // detect, or "" if none, so that replays have the same type.
 func (r *recorder) sniffContentType() string {
 	first := r.body.Bytes()
-	if r.flushed >= 0 {
-		first = first[:min(r.flushed, len(first))]
+	if r.flushedAt >= 0 {
+		first = first[:min(r.flushedAt, len(first))]
 	}
 	encoding := r.snapshot.Get("Content-Encoding")
 	outerEncoding := r.implied && encoding == r.before.Get("Content-Encoding")
@@ -248,8 +248,8 @@ func (r *recorder) FlushError() error {
 	switch {
 	case r.sent, r.bypassed:
 		return http.NewResponseController(r.w).Flush()
-	case r.flushed < 0:
-		r.flushed = r.body.Len()
+	case r.flushedAt < 0:
+		r.flushedAt = r.body.Len()
 	}
 	return nil
 }
