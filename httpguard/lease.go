@@ -21,7 +21,7 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 		case rec.status == 0 && ctx.Err() != nil:
 			// The implicit 200 of net/http would wrongly report success.
 			i.outcomeUnknownProblem(c, "", 0).write(rec, r, i.DocsURL)
-			rec.closed = true
+			rec.discardWrites = true
 			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.status))
 		case rec.isSilent() && writesErrorsLate(w):
 			return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)

@@ -38,9 +38,9 @@ type recorder struct {
 	flushedAt      int  // body length at the first Flush, or -1
 	sent           bool // sending to the client has started
 
-	answered bool // the handler has written a status or a body
-	closed   bool // the response is a problem, to which a router must not append
-	bypassed bool // the handler has ended without a response, so calls go to w
+	answered      bool // the handler has written a status or a body
+	discardWrites bool // the response is a problem, to which a router must not append
+	bypassed      bool // the handler has ended without a response, so calls go to w
 
 	neverStream bool // fail writes beyond limit, because the response must wait for a commit
 	overflowed  bool // such a write has failed
@@ -105,7 +105,7 @@ func (r *recorder) Write(p []byte) (int, error) {
 	switch {
 	case r.bypassed:
 		return r.w.Write(p)
-	case r.closed:
+	case r.discardWrites:
 		return len(p), nil
 	}
 	r.answered = true
