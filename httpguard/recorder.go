@@ -40,7 +40,7 @@ type recorder struct {
 
 	answered      bool // the handler has written a status or a body
 	discardWrites bool // the response is a problem, to which a router must not append
-	bypassed      bool // the handler has ended without a response, so calls go to w
+	passThrough   bool // the handler has ended without a response, so calls go to w
 
 	neverStream bool // fail writes beyond limit, because the response must wait for a commit
 	overflowed  bool // such a write has failed
@@ -61,7 +61,7 @@ var errResponseTooLarge = errors.New("httpguard: the response is larger than Max
 
 // Header implements http.ResponseWriter.
 func (r *recorder) Header() http.Header {
-	if r.bypassed {
+	if r.passThrough {
 		return r.w.Header()
 	}
 	return r.header
@@ -71,7 +71,7 @@ func (r *recorder) Header() http.Header {
 // recorded. Informational responses, such as 103 Early Hints, are sent
 // immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
-	if r.bypassed {
+	if r.passThrough {
 		r.w.WriteHeader(status)
 		return
 	}
@@ -103,7 +103,7 @@ func (r *recorder) setStatus(status int) {
 // Write implements http.ResponseWriter.
 func (r *recorder) Write(p []byte) (int, error) {
 	switch {
-	case r.bypassed:
+	case r.passThrough:
 		return r.w.Write(p)
 	case r.discardWrites:
 		return len(p), nil
@@ -180,7 +180,7 @@ func (r *recorder) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 // abort discards the buffered response of a handler that panicked, and leaves the
 // answer to whoever recovers. Routers write that answer to the recorder.
 func (r *recorder) abort() {
-	r.bypassed = true
+	r.passThrough = true
 	if r.neverStream { // the transaction is rolled back
 		retractSuccess(r.w)
 	}
@@ -196,7 +196,7 @@ func (r *recorder) abort() {
 func (r *recorder) finish() {
 	if r.isSilent() {
 		applyHeaderDiff(r.w.Header(), r.before, r.header)
-		r.bypassed = true
+		r.passThrough = true
 		return
 	}
 	r.setDefaultStatus()
@@ -246,7 +246,7 @@ func (r *recorder) sniffContentType() string {
 // without a computed Content-Length, like any flushed response.
 func (r *recorder) FlushError() error {
 	switch {
-	case r.sent, r.bypassed:
+	case r.sent, r.passThrough:
 		return http.NewResponseController(r.w).Flush()
 	case r.flushedAt < 0:
 		r.flushedAt = r.body.Len()
