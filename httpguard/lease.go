@@ -23,7 +23,7 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 			i.outcomeUnknownProblem(c, "", 0).write(rec, r, i.DocsURL)
 			rec.discardWrites = true
 			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.status))
-		case rec.isSilent() && writesErrorsLate(w):
+		case rec.isSilent() && isEchoOrGin(w):
 			return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
 		}
 		rec.setDefaultStatus()

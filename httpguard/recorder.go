@@ -185,7 +185,7 @@ func (r *recorder) abort() {
 		retractSuccess(r.w)
 	}
 	discarded := r.answered && !r.sent
-	if discarded && writesErrorsLate(r.w) {
+	if discarded && isEchoOrGin(r.w) {
 		// The router takes the response for sent. If it adds nothing, the client gets 200.
 		r.w.WriteHeader(http.StatusInternalServerError)
 	}

@@ -18,14 +18,14 @@ type (
 // errRouterSilence is stored as the reason for an unknown outcome, so it must be short.
 const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")
 
-// writesErrorsLate reports whether w belongs to Echo or Gin. Like http.ResponseController, it looks
+// isEchoOrGin reports whether w belongs to Echo or Gin. Like http.ResponseController, it looks
 // through wrappers, such as that of Echo 5's Gzip.
-func writesErrorsLate(w http.ResponseWriter) bool {
+func isEchoOrGin(w http.ResponseWriter) bool {
 	switch w := w.(type) {
 	case echoWriter, ginWriter:
 		return true
 	case interface{ Unwrap() http.ResponseWriter }:
-		return writesErrorsLate(w.Unwrap())
+		return isEchoOrGin(w.Unwrap())
 	}
 	return false
 }

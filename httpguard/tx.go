@@ -64,7 +64,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 // back.
 func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	switch {
-	case rec.status == 0 && writesErrorsLate(rec.w):
+	case rec.status == 0 && isEchoOrGin(rec.w):
 		return errRouterSilence
 	case rec.status == 0: // a router may be about to send an error
 		return mistake("wrote no response")
