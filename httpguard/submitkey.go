@@ -68,13 +68,13 @@ func sortedQuery(raw string) string {
 	return strings.Join(parameters, "&")
 }
 
-// maxPart is the maximum length of an escaped key part. Three parts and a
+// maxEscapedPart is the maximum length of an escaped key part. Three parts and a
 // prefix must fit in the 1,024-byte limit for lock keys.
-const maxPart = 256
+const maxEscapedPart = 256
 
 // escapeKeyPart percent-encodes non-printable bytes and the bytes listed in
 // special. Braces need escaping because Redis treats them as a hash tag. A
-// result longer than maxPart is replaced by "%~" and a digest. The replacement
+// result longer than maxEscapedPart is replaced by "%~" and a digest. The replacement
 // cannot collide with a short part, because no escape sequence or path begins
 // with "%~".
 func escapeKeyPart(part, special string) string {
@@ -86,7 +86,7 @@ func escapeKeyPart(part, special string) string {
 			b.WriteByte(c)
 		}
 	}
-	if b.Len() <= maxPart {
+	if b.Len() <= maxEscapedPart {
 		return b.String()
 	}
 	return fmt.Sprintf("%%~%x", sha256.Sum256([]byte(part)))

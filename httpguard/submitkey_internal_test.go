@@ -9,7 +9,7 @@ import (
 // The bound leaves room for a prefix within the maximum lock key length.
 func TestSubmitKeyIsNeverTooLongForTheLock(t *testing.T) {
 	r := httptest.NewRequest(strings.Repeat("M", 300), "/"+strings.Repeat("p", 3000), nil)
-	if key := submitKey(strings.Repeat("ü", 3000), r, nil); len(key) > 3*maxPart+32 {
+	if key := submitKey(strings.Repeat("ü", 3000), r, nil); len(key) > 3*maxEscapedPart+32 {
 		t.Errorf("%d bytes", len(key))
 	}
 }
