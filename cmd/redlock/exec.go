@@ -93,7 +93,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 
 	ctx, interruption := cancelOnSignal(signals)
 	var stopped bool
-	err = s.acquire(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) (err error) {
+	err = s.runLocked(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) (err error) {
 		warnOfOneShard()
 		s.report(stderr, false, "acquired %q after %v", lease.Key(), time.Since(begun).Round(time.Millisecond))
 		if interruption() != nil {

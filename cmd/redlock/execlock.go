@@ -16,11 +16,11 @@ import (
 // A lockedFunc runs while its lease is held.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// acquire calls fn under the lock, after waiting for up to s.wait. Only the wait
+// runLocked calls fn under the lock, after waiting for up to s.wait. Only the wait
 // depends on ctx, so fn must ignore its own context.
 //
 // It is the outermost of the retry mechanisms listed in redlock/jobs/retry.go.
-func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
+func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
 	// It takes several calls to report a wait, and to wait for an earlier tick's run, which
 	// jobs.Once does not. They all belong to one tick, even if this process is paused.
 	begun := clock.System{}.Now()

@@ -45,7 +45,7 @@ func TestPausedExecSkipsJobThatRanMeanwhile(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 			})
-			if err := s.acquire(t.Context(), mine, pause, succeed); !s.isTickTaken(err) {
+			if err := s.runLocked(t.Context(), mine, pause, succeed); !s.isTickTaken(err) {
 				t.Errorf("-at-least %v, -every %v: got %v, want the job to be skipped", s.atLeast, s.every, err)
 			}
 		})
@@ -58,7 +58,7 @@ func TestExecWaitsForEarlierTicksRun(t *testing.T) {
 			_, mine, _, lease := heldKey(t)
 			defer time.AfterFunc(2*time.Second, func() { lease.Release(t.Context()) }).Stop()
 			s := execSettings{key: "k", atLeast: time.Minute, wait: wait}
-			if err := s.acquire(t.Context(), mine, io.Discard, succeed); !errors.Is(err, want) {
+			if err := s.runLocked(t.Context(), mine, io.Discard, succeed); !errors.Is(err, want) {
 				t.Errorf("-wait %v: got %v, want %v", wait, err, want)
 			}
 		})
@@ -69,7 +69,7 @@ func TestExecGetsLockThatIsFreedAtEndOfWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, mine, _, lease := heldKey(t)
 		time.AfterFunc(time.Minute-time.Microsecond, func() { lease.Release(t.Context()) })
-		if err := (execSettings{key: "k", wait: time.Minute}).acquire(t.Context(), mine, io.Discard, succeed); err != nil {
+		if err := (execSettings{key: "k", wait: time.Minute}).runLocked(t.Context(), mine, io.Discard, succeed); err != nil {
 			t.Error(err)
 		}
 	})
@@ -80,7 +80,7 @@ func TestExecReportsHolderIfWaitEndsDuringRoundTrip(t *testing.T) {
 		node, mine, _, _ := heldKey(t)
 		s := execSettings{key: "k", wait: 10 * time.Millisecond, verbose: true}
 		slowDown := pausingWriter(func() { node.Slow(20 * time.Millisecond) })
-		if err := s.acquire(t.Context(), mine, slowDown, succeed); exitStatus(err) != exitHeld {
+		if err := s.runLocked(t.Context(), mine, slowDown, succeed); exitStatus(err) != exitHeld {
 			t.Errorf("got %v, want the status for a held lock", err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 // "redlock exec -at-least -wait" nests eight retry mechanisms between the command line and
 // a connection. None repeats a job that has started. Outermost first:
 //
-//  1. execSettings.acquire, in cmd/redlock, repeats Once after an outage, or while an earlier
+//  1. execSettings.runLocked, in cmd/redlock, repeats Once after an outage, or while an earlier
 //     tick's run holds the lock. Its first call does not wait, so that it can report the
 //     cause. Bound: a signal or -wait, and then one last call that does not wait.
 //  2. job.tryThroughOutages repeats tryTick after a failure of the nodes, but not after
