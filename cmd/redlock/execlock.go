@@ -27,7 +27,7 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	lockaccess.To(locker).Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
 
-	err := s.do(ctx, locker.WithMaxWait(0), fn)
+	err := s.runInMode(ctx, locker.WithMaxWait(0), fn)
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
 	}
@@ -38,17 +38,17 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	}
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
 	for n := 0; left() > 0 && ctx.Err() == nil; n++ {
-		if err = s.do(ctx, locker.WithMaxWait(left()), fn); !s.mayRetry(err) {
+		if err = s.runInMode(ctx, locker.WithMaxWait(left()), fn); !s.mayRetry(err) {
 			return err
 		}
 		clock.Sleep(ctx, clock.System{}, min(backoff(n), left()))
 	}
 	// The lock may have become free during the last pause.
-	return s.do(ctx, locker.WithMaxWait(0), fn)
+	return s.runInMode(ctx, locker.WithMaxWait(0), fn)
 }
 
-// do calls fn under the lock, after waiting for as long as locker allows.
-func (s execSettings) do(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
+// runInMode calls fn under the lock, after waiting for as long as locker allows.
+func (s execSettings) runInMode(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
 	switch {
 	case s.atLeast > 0:
 		return jobs.Once(ctx, locker, s.key, s.atLeast, fn)

@@ -40,7 +40,7 @@ func TestPausedExecSkipsJobThatRanMeanwhile(t *testing.T) {
 			pause := pausingWriter(func() {
 				time.Sleep(time.Second)
 				lease.Release(t.Context())
-				if err := s.do(t.Context(), other, succeed); err != nil {
+				if err := s.runInMode(t.Context(), other, succeed); err != nil {
 					t.Error(err)
 				}
 				time.Sleep(time.Minute)
