@@ -38,8 +38,8 @@ type execSettings struct {
 // minTTL leaves time to renew a lock, and to stop the command if that fails.
 const minTTL = 100 * time.Millisecond
 
-// unlimited is the wait of -every without -wait.
-const unlimited time.Duration = math.MaxInt64
+// unlimitedWait is the wait of -every without -wait.
+const unlimitedWait time.Duration = math.MaxInt64
 
 var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: redlock exec backup -- ./backup.sh")
 
@@ -63,7 +63,7 @@ func parseExec(args []string) (s execSettings, err error) {
 		}
 		return nil
 	})
-	s.wait, s.heldStatus = unlimited, exitHeld
+	s.wait, s.heldStatus = unlimitedWait, exitHeld
 	configflag.Define(fs, cfg, minTTL)
 
 	// Requiring "--" keeps a forgotten key from turning the command's first argument
@@ -93,7 +93,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	if err := cmp.Or(configflag.Check(*cfg), s.checkMode()); err != nil {
 		return s, err
 	}
-	if s.wait == unlimited && s.every == 0 {
+	if s.wait == unlimitedWait && s.every == 0 {
 		s.wait = 0
 	}
 	cfg.Notice = termMargin(cfg.TTL)

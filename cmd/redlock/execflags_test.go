@@ -29,7 +29,7 @@ func TestParseExecPeriodAndWait(t *testing.T) {
 	t.Setenv(cli.NodesEnv, "unix:///missing")
 	for flags, want := range map[string][2]time.Duration{
 		"":                      {0, 0},
-		"-every 32d":            {32 * 24 * time.Hour, unlimited},
+		"-every 32d":            {32 * 24 * time.Hour, unlimitedWait},
 		"-every 1.5d -wait 0":   {36 * time.Hour, 0},
 		"-every 6d23h -wait 1m": {167 * time.Hour, time.Minute},
 	} {

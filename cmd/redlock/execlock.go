@@ -31,7 +31,7 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
 	}
-	if s.wait == unlimited { // wrong addresses would otherwise never be reported
+	if s.wait == unlimitedWait { // wrong addresses would otherwise never be reported
 		s.report(stderr, isTerminal(stderr) || !errors.Is(err, redlock.ErrHeld), "waiting: %s", message(err))
 	} else {
 		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
