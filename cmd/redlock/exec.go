@@ -92,15 +92,15 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	}()
 
 	ctx, interruption := cancelOnSignal(signals)
-	var stopped bool
+	var terminated bool
 	err = s.runLocked(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) (err error) {
 		warnOfOneShard()
 		s.report(stderr, false, "acquired %q after %v", lease.Key(), time.Since(begun).Round(time.Millisecond))
 		if interruption() != nil {
 			return errUnsuccessful
 		}
-		status, stopped, err = s.runCommand(path, lease, signals, stderr)
-		if err == nil && (stopped || status.Code != 0 || status.AskedToExit) && lease.Remaining() > 0 { // the lock reports a loss itself
+		status, terminated, err = s.runCommand(path, lease, signals, stderr)
+		if err == nil && (terminated || status.Code != 0 || status.AskedToExit) && lease.Remaining() > 0 { // the lock reports a loss itself
 			return errUnsuccessful
 		}
 		return err
@@ -116,8 +116,8 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	if err == errUnsuccessful {
 		err = nil
 	}
-	if stopped {
-		return status, &stoppedError{s.key, err}
+	if terminated {
+		return status, &terminatedError{s.key, err}
 	}
 	if err == nil {
 		s.report(stderr, false, "released the lock; the command's exit status is %d", status.Code)
@@ -129,14 +129,14 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 var errUnsuccessful = errors.New("the command did not succeed")
 
 // runCommand runs the executable at path while lease lasts. It reports whether the command
-// was stopped because of the lease.
-func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-chan os.Signal, stderr io.Writer) (status child.Status, stopped bool, err error) {
+// was terminated because of the lease.
+func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-chan os.Signal, stderr io.Writer) (status child.Status, terminated bool, err error) {
 	limit := newTimeLimit(lease, s.config.TTL, clock.System{})
 	guardian, err := child.StartGuardian()
 	if err != nil {
 		s.report(stderr, true, "warning: the command can outlast the lock if %s is killed or paused: %v", programName, err)
 	}
-	defer func() { stopped = guardian.Dismiss() || stopped }()
+	defer func() { terminated = guardian.Dismiss() || terminated }()
 	if lease.Remaining() == 0 {
 		return status, false, nil
 	}
@@ -152,10 +152,10 @@ func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-ch
 		return status, false, &startError{s.command[0], err}
 	}
 	defer p.Close()
-	status, stopped = supervise(p, limit, signals, func() {
+	status, terminated = supervise(p, limit, signals, func() {
 		s.report(stderr, isTerminal(stderr), "waiting up to %v for the command's remaining processes; Ctrl-C kills them", s.config.TTL)
 	})
-	return status, stopped, nil
+	return status, terminated, nil
 }
 
 // cancelOnSignal returns a context that the first signal cancels. The function stops

@@ -21,13 +21,13 @@ const (
 	exitNotFound      = 127
 )
 
-// A stoppedError reports that redlock terminated the command.
-type stoppedError struct {
+// A terminatedError reports that redlock terminated the command.
+type terminatedError struct {
 	key   string
 	cause error // why the lock was lost; nil if only the guardian thought so
 }
 
-func (e *stoppedError) Error() string {
+func (e *terminatedError) Error() string {
 	if e.cause == nil {
 		return fmt.Sprintf("terminated the command: the lock on %q was not renewed in time; redlock may have been suspended or paused", e.key)
 	}
@@ -66,7 +66,7 @@ func exitStatus(err error) int {
 		return exitNotFound
 	case failedToStart:
 		return exitNotExecutable
-	case redlock.Ran(err): // includes a stoppedError
+	case redlock.Ran(err): // includes a terminatedError
 		return exitLost
 	case errors.Is(err, redlock.ErrHeld):
 		return exitHeld

@@ -18,11 +18,11 @@ type group interface {
 
 // supervise forwards signals to g, terminates g when the lease ends, and kills g at the
 // limit. It returns the command's status once the lock may be released, and whether it
-// stopped the group because of the lease.
+// terminated the group because of the lease.
 //
 // If the rest of the group takes long to exit, supervise calls waiting. It does so in
 // another goroutine, because a write to a paused terminal blocks.
-func supervise(g group, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, stopped bool) {
+func supervise(g group, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, terminated bool) {
 	var (
 		exitedAt time.Time        // when the command itself exited
 		drain    bool             // the rest of the group must exit too
@@ -39,10 +39,10 @@ func supervise(g group, limit *timeLimit, signals <-chan os.Signal, waiting func
 		switch {
 		case killed:
 		case limit.left() <= 0:
-			stopped = true
+			terminated = true
 			kill()
-		case lost == nil && !stopped:
-			stopped, drain = true, true
+		case lost == nil && !terminated:
+			terminated, drain = true, true
 			g.Signal(syscall.SIGTERM)
 		}
 		select {
@@ -68,5 +68,5 @@ func supervise(g group, limit *timeLimit, signals <-chan os.Signal, waiting func
 		case <-check.C:
 		}
 	}
-	return status, stopped
+	return status, terminated
 }

@@ -50,11 +50,11 @@ func TestSupervise(t *testing.T) {
 	const ttl, forever = 10 * time.Second, time.Hour // validity is 9.9 s
 	down, up := (*redlocktest.Node).Down, (*redlocktest.Node).Up
 	for _, test := range []struct {
-		name    string
-		busy    time.Duration
-		act     func(s *scene)
-		want    []string
-		stopped bool
+		name       string
+		busy       time.Duration
+		act        func(s *scene)
+		want       []string
+		terminated bool
 	}{
 		{"long run", 0, func(s *scene) {
 			time.Sleep(time.Minute)
@@ -141,10 +141,10 @@ func TestSupervise(t *testing.T) {
 				lease.KeepAlive()
 				limit := newTimeLimit(lease, ttl, s.clock)
 				go test.act(s)
-				_, stopped := supervise(s, limit, s.signals, func() {})
+				_, terminated := supervise(s, limit, s.signals, func() {})
 				s.record("returned")
-				if !slices.Equal(s.log, test.want) || stopped != test.stopped {
-					t.Errorf("got %q, stopped = %v; want %q, %v", s.log, stopped, test.want, test.stopped)
+				if !slices.Equal(s.log, test.want) || terminated != test.terminated {
+					t.Errorf("got %q, terminated = %v; want %q, %v", s.log, terminated, test.want, test.terminated)
 				}
 			})
 		})
