@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock/internal/child"
 )
 
-// A group is a running command and its process group. *child.Process implements it.
-type group interface {
+// A processGroup is a running command and its process group. *child.Process implements it.
+type processGroup interface {
 	Signal(os.Signal)
 	Kill()
 	Exited() <-chan child.Status
@@ -22,7 +22,7 @@ type group interface {
 //
 // If the rest of the group takes long to exit, supervise calls waiting. It does so in
 // another goroutine, because a write to a paused terminal blocks.
-func supervise(g group, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, terminated bool) {
+func supervise(g processGroup, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, terminated bool) {
 	var (
 		exitedAt time.Time        // when the command itself exited
 		drain    bool             // the rest of the group must exit too

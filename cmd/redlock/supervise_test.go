@@ -17,7 +17,7 @@ import (
 )
 
 // A scene is a supervised command that ignores all signals but SIGKILL. It implements
-// group.
+// processGroup.
 type scene struct {
 	nodes   redlocktest.Nodes
 	clock   *clock.Skewed
