@@ -26,7 +26,7 @@ type Process struct {
 	closed    chan struct{}
 	inherited []descendant   // started by a shell that then replaced itself with this program
 	signaled  atomic.Int32   // the last signal passed to Signal, or zero
-	control   sync.WaitGroup // the goroutines that run job.run and Guardian.keepInformed
+	control   sync.WaitGroup // the goroutines that run jobControl.run and Guardian.keepInformed
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
@@ -34,7 +34,7 @@ type Process struct {
 func Start(c Command) (*Process, error) {
 	p := &Process{timeLeft: c.TimeLeft, exited: make(chan Status, 1), closed: make(chan struct{})}
 	p.inherited = findDescendants(nil)
-	j := newJob(p)
+	j := newJobControl(p)
 	cmd := c.cmd()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	j.prepare(cmd.SysProcAttr)

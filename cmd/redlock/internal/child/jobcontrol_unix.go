@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A job makes two process groups look like one to the user's shell: the command's,
+// A jobControl makes two process groups look like one to the user's shell: the command's,
 // and this process's, which may include a script or the rest of a pipeline.
 //
 // Only one group can be in the terminal's foreground. The system stops a member of
@@ -19,7 +19,7 @@ import (
 //
 // This process must not stop while the command runs, because it could not stop the
 // command in time. The job therefore catches stop signals, and stops the command first.
-type job struct {
+type jobControl struct {
 	p          *Process
 	terminal   *terminal
 	signals    chan os.Signal
@@ -37,9 +37,9 @@ const stopGrace = 100 * time.Millisecond
 // pollInterval is the shortest time between calls of lendToStopped.
 const pollInterval = 250 * time.Millisecond
 
-// newJob starts catching signals. The command then gets their default actions.
-func newJob(p *Process) *job {
-	j := &job{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1)}
+// newJobControl starts catching signals. The command then gets their default actions.
+func newJobControl(p *Process) *jobControl {
+	j := &jobControl{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1)}
 	j.canSuspend = j.terminal != nil && shellHandlesStops()
 	signal.Notify(j.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(j.signals, relayedSignals...)
@@ -48,7 +48,7 @@ func newJob(p *Process) *job {
 }
 
 // prepare starts the command in the foreground if it is likely to be interactive.
-func (j *job) prepare(attr *syscall.SysProcAttr) {
+func (j *jobControl) prepare(attr *syscall.SysProcAttr) {
 	if isForegroundTerminal(os.Stdin) && isForegroundTerminal(os.Stdout) && j.terminal != nil {
 		attr.Foreground, attr.Ctty = true, j.terminal.fd
 		j.wanted = true
@@ -57,14 +57,14 @@ func (j *job) prepare(attr *syscall.SysProcAttr) {
 }
 
 // close returns the terminal to this process's group.
-func (j *job) close() {
+func (j *jobControl) close() {
 	signal.Ignore(syscall.SIGTTOU) // for good: if caught, it would restart a background write forever
 	j.terminal.reclaim(j.p.ownsGroup)
 	j.terminal.close()
 }
 
 // run handles signals and changes of the command's state until the Process is closed.
-func (j *job) run(changes <-chan syscall.WaitStatus) {
+func (j *jobControl) run(changes <-chan syscall.WaitStatus) {
 	defer j.close()
 	var suspend <-chan time.Time  // set while the command is stopped and this process is not
 	var cause syscall.Signal      // the signal with which to suspend
@@ -112,7 +112,7 @@ func (j *job) run(changes <-chan syscall.WaitStatus) {
 func stopSignal(status syscall.WaitStatus) syscall.Signal { return syscall.Signal(status >> 8 & 0xff) }
 
 // finish reports the command's exit.
-func (j *job) finish(status syscall.WaitStatus) {
+func (j *jobControl) finish(status syscall.WaitStatus) {
 	s := Status{Code: status.ExitStatus()}
 	if status.Signaled() {
 		s = Interrupted(status.Signal())
@@ -130,7 +130,7 @@ func (j *job) finish(status syscall.WaitStatus) {
 
 // handleStop handles a stop of the command. It returns the signal with which to suspend
 // the whole job, or zero.
-func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
+func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 	switch {
 	case j.terminal == nil:
 	case sig == syscall.SIGTTIN || sig == syscall.SIGTTOU:
@@ -147,7 +147,7 @@ func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
 
 // lendToStopped gives the terminal to the group if a member other than the command is
 // stopped. A wrapper such as su or timeout hides that its child has tried to use the terminal.
-func (j *job) lendToStopped() {
+func (j *jobControl) lendToStopped() {
 	if !j.suspending && j.terminal.foreground() == ownGroup() &&
 		slices.ContainsFunc(j.p.members(), func(d descendant) bool { return d.stopped && d.group == j.p.pid && d.pid != j.p.pid }) {
 		j.wanted = true
@@ -156,7 +156,7 @@ func (j *job) lendToStopped() {
 }
 
 // handleSignal handles a signal to this process.
-func (j *job) handleSignal(sig os.Signal) {
+func (j *jobControl) handleSignal(sig os.Signal) {
 	usesTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	switch {
 	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
@@ -175,7 +175,7 @@ func (j *job) handleSignal(sig os.Signal) {
 
 // suspend stops both groups, this process last, and resumes the command once this
 // process continues.
-func (j *job) suspend(sig syscall.Signal) {
+func (j *jobControl) suspend(sig syscall.Signal) {
 	defer j.resume()
 	if !j.canSuspend {
 		return
@@ -200,7 +200,7 @@ func (j *job) suspend(sig syscall.Signal) {
 }
 
 // resume continues the command if it may still run.
-func (j *job) resume() {
+func (j *jobControl) resume() {
 	j.suspending = false
 	if !j.p.mayResume() {
 		return
@@ -222,11 +222,11 @@ func (j *job) resume() {
 	})
 }
 
-func (j *job) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.ownsGroup) }) }
+func (j *jobControl) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.ownsGroup) }) }
 
 // withoutSIGTTOU calls f with SIGTTOU ignored, which lets a process in the background
 // change the terminal.
-func (j *job) withoutSIGTTOU(f func()) {
+func (j *jobControl) withoutSIGTTOU(f func()) {
 	signal.Ignore(syscall.SIGTTOU)
 	defer signal.Notify(j.signals, syscall.SIGTTOU)
 	f()
