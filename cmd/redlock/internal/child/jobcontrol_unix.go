@@ -20,15 +20,15 @@ import (
 // This process must not stop while the command runs, because it could not stop the
 // command in time. The job therefore catches stop signals, and stops the command first.
 type jobControl struct {
-	p          *Process
-	terminal   *terminal
-	signals    chan os.Signal
-	continued  chan os.Signal // receives SIGCONT
-	canSuspend bool           // there is a terminal, and the shell has not disabled Ctrl-Z
-	wanted     bool           // the command was the last to use the terminal
-	exited     bool           // the command itself has exited
-	suspending bool           // the command has been asked to stop
-	paused     []int          // descendants in other groups that suspend has stopped
+	p             *Process
+	terminal      *terminal
+	signals       chan os.Signal
+	continued     chan os.Signal // receives SIGCONT
+	canSuspend    bool           // there is a terminal, and the shell has not disabled Ctrl-Z
+	wantsTerminal bool           // the command was the last to use the terminal
+	exited        bool           // the command itself has exited
+	suspending    bool           // the command has been asked to stop
+	paused        []int          // descendants in other groups that suspend has stopped
 }
 
 // stopGrace is the time that the group gets to restore the terminal after a stop signal.
@@ -51,7 +51,7 @@ func newJobControl(p *Process) *jobControl {
 func (j *jobControl) prepare(attr *syscall.SysProcAttr) {
 	if isForegroundTerminal(os.Stdin) && isForegroundTerminal(os.Stdout) && j.terminal != nil {
 		attr.Foreground, attr.Ctty = true, j.terminal.fd
-		j.wanted = true
+		j.wantsTerminal = true
 		j.terminal.beginLoan()
 	}
 }
@@ -124,7 +124,7 @@ func (j *jobControl) finish(status syscall.WaitStatus) {
 			j.terminal.restoreModes() // the shell would do this for its own child
 		}
 	})
-	j.wanted, j.exited = false, true
+	j.wantsTerminal, j.exited = false, true
 	j.p.exited <- s
 }
 
@@ -134,7 +134,7 @@ func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 	switch {
 	case j.terminal == nil:
 	case sig == syscall.SIGTTIN || sig == syscall.SIGTTOU:
-		j.wanted = true
+		j.wantsTerminal = true
 		if j.terminal.foreground() != ownGroup() {
 			return sig // as for any background job
 		}
@@ -150,7 +150,7 @@ func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 func (j *jobControl) lendToStopped() {
 	if !j.suspending && j.terminal.foreground() == ownGroup() &&
 		slices.ContainsFunc(j.p.members(), func(d descendant) bool { return d.stopped && d.group == j.p.pid && d.pid != j.p.pid }) {
-		j.wanted = true
+		j.wantsTerminal = true
 		j.resume()
 	}
 }
@@ -160,7 +160,7 @@ func (j *jobControl) handleSignal(sig os.Signal) {
 	usesTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	switch {
 	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
-		j.wanted = false // a neighbor, such as a pager, needs it
+		j.wantsTerminal = false // a neighbor, such as a pager, needs it
 		j.reclaim()
 		syscall.Kill(toOwnGroup, syscall.SIGCONT)
 	case usesTerminal || sig == syscall.SIGTSTP:
@@ -210,7 +210,7 @@ func (j *jobControl) resume() {
 		syscall.Kill(pid, syscall.SIGCONT)
 	}
 	j.paused = nil
-	if !j.wanted || j.terminal.foreground() != ownGroup() {
+	if !j.wantsTerminal || j.terminal.foreground() != ownGroup() {
 		j.p.send(syscall.SIGCONT)
 		return
 	}
