@@ -32,15 +32,15 @@ func findDescendants(skip []descendant) (found []descendant) {
 	return found
 }
 
-// findMarked returns the processes in session that were started with mark in their
+// findMarked returns the processes in session that were started with envMark in their
 // environment. Unlike ancestry, that survives the death of their parents.
-func findMarked(mark string, session int) []descendant {
+func findMarked(envMark string, session int) []descendant {
 	return slices.DeleteFunc(readProcesses(), func(p descendant) bool {
 		if p.session != session {
 			return true
 		}
 		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // empty if it has exited or is another user's
-		return !bytes.Contains(env, []byte(mark))
+		return !bytes.Contains(env, []byte(envMark))
 	})
 }
 

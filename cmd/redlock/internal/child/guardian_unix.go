@@ -18,7 +18,7 @@ import (
 // process dies, or is paused until the command's time is up.
 type Guardian struct {
 	orders, reports *os.File // its standard input and output
-	mark            string   // an entry in the environment of the command's processes
+	envMark         string   // an entry in the environment of the command's processes
 }
 
 // guardianTimeout limits each wait for the guardian, which may itself be paused.
@@ -27,7 +27,7 @@ const guardianTimeout = 5 * time.Second
 // StartGuardian starts a guardian for use in a [Command]. The caller must dismiss it.
 func StartGuardian() (_ *Guardian, err error) {
 	// The name is unique, so that a nested command keeps the marks of all its guardians.
-	g := &Guardian{mark: "REDLOCK_GUARDIAN_" + rand.Text()[:12] + "=1"}
+	g := &Guardian{envMark: "REDLOCK_GUARDIAN_" + rand.Text()[:12] + "=1"}
 	if err = g.start(); err == nil {
 		err = g.awaitReport()
 	}
@@ -53,7 +53,7 @@ func (g *Guardian) start() error {
 	}
 	defer stdout.Close()
 	// In its own session, it gets no signals from the terminal or for this process's group.
-	cmd := &exec.Cmd{Path: path, Args: []string{guardianName, g.mark}, Stdin: stdin, Stdout: stdout, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+	cmd := &exec.Cmd{Path: path, Args: []string{guardianName, g.envMark}, Stdin: stdin, Stdout: stdout, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	return cmd.Start() // reap collects it
 }
 

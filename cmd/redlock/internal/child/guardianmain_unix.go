@@ -38,7 +38,7 @@ func readSharedClock() time.Duration {
 
 // guard is the main function of a guardian. It reads orders from standard input, which ends
 // when the parent dies. It writes one byte when it is ready, and one if it kills the command.
-func guard(mark string) {
+func guard(envMark string) {
 	signal.Ignore(terminationSignals...) // a service manager may signal all processes
 	signal.Ignore(syscall.SIGPIPE)
 	os.Stdout.Write([]byte{0})
@@ -48,7 +48,7 @@ func guard(mark string) {
 	}
 	os.Stdout.Write([]byte{0})
 	syscall.Kill(-int(o.Group), syscall.SIGKILL)
-	for _, d := range findMarked(mark, int(o.Session)) {
+	for _, d := range findMarked(envMark, int(o.Session)) {
 		if d.group > 1 && d.group != int(o.Spared) {
 			syscall.Kill(-d.group, syscall.SIGKILL)
 		}

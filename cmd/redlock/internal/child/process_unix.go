@@ -40,7 +40,7 @@ func Start(c Command) (*Process, error) {
 	j.prepare(cmd.SysProcAttr)
 	bindToParent(cmd.SysProcAttr)
 	if c.Guardian != nil {
-		cmd.Env = append(cmd.Environ(), c.Guardian.mark)
+		cmd.Env = append(cmd.Environ(), c.Guardian.envMark)
 	}
 
 	started := make(chan error)
