@@ -1,8 +1,10 @@
 package httpguard
 
 import (
+	"cmp"
 	"errors"
 	"mime"
+	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -151,4 +153,34 @@ func (n *normalization) normalizeDecompressed(contentType string, plain []byte) 
 	}
 	c.hasLegacy = true
 	return c
+}
+
+// mediaType returns contentType without its parameters, or "" if it is
+// malformed.
+func mediaType(contentType string) string {
+	media, _, err := mime.ParseMediaType(contentType)
+	if err != nil {
+		return ""
+	}
+	return media
+}
+
+func isJSON(media string) bool {
+	return media == "application/json" || strings.HasSuffix(media, "+json")
+}
+
+// sortedQuery returns the query with its parameters sorted by name. Parameters
+// with the same name keep their order, because a=1&a=2 may differ in meaning
+// from a=2&a=1.
+func sortedQuery(raw string) string {
+	if raw == "" {
+		return ""
+	}
+	parameters := strings.Split(raw, "&")
+	slices.SortStableFunc(parameters, func(a, b string) int {
+		nameA, _, _ := strings.Cut(a, "=")
+		nameB, _, _ := strings.Cut(b, "=")
+		return cmp.Compare(nameA, nameB)
+	})
+	return strings.Join(parameters, "&")
 }

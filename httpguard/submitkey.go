@@ -1,13 +1,10 @@
 package httpguard
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"mime"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -36,36 +33,6 @@ func defaultIntent(r *http.Request, body []byte) []byte {
 	// On error, c.text is the raw body. Rejecting it is left to the handler.
 	c, _ := normalizer{new(fingerprint.Scheme), maxLevels}.normalize(r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), body)
 	return c.text
-}
-
-// mediaType returns contentType without its parameters, or "" if it is
-// malformed.
-func mediaType(contentType string) string {
-	media, _, err := mime.ParseMediaType(contentType)
-	if err != nil {
-		return ""
-	}
-	return media
-}
-
-func isJSON(media string) bool {
-	return media == "application/json" || strings.HasSuffix(media, "+json")
-}
-
-// sortedQuery returns the query with its parameters sorted by name. Parameters
-// with the same name keep their order, because a=1&a=2 may differ in meaning
-// from a=2&a=1.
-func sortedQuery(raw string) string {
-	if raw == "" {
-		return ""
-	}
-	parameters := strings.Split(raw, "&")
-	slices.SortStableFunc(parameters, func(a, b string) int {
-		nameA, _, _ := strings.Cut(a, "=")
-		nameB, _, _ := strings.Cut(b, "=")
-		return cmp.Compare(nameA, nameB)
-	})
-	return strings.Join(parameters, "&")
 }
 
 // maxEscapedPart is the maximum length of an escaped key part. Three parts and a
