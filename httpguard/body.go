@@ -9,6 +9,15 @@ import (
 	"reflect"
 )
 
+// bufferBodyOrReject is like bufferBody, but on error it sends the problem to w and reports false.
+func bufferBodyOrReject(w http.ResponseWriter, r *http.Request, limit int64, docs string) ([]byte, *http.Request, bool) {
+	body, r, err := bufferBody(w, r, limit)
+	if err != nil {
+		bodyProblem(r, err).write(w, r, docs)
+	}
+	return body, r, err == nil
+}
+
 // bufferBody reads r's body and returns it with a copy of r from which it can be
 // read again. It reads at most limit bytes, regardless of Content-Length. On error
 // it returns r itself.

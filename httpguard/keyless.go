@@ -36,9 +36,8 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 
 // serveWindowed guards a request that is identified by its content.
 func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
-	body, r, err := bufferBody(w, r, i.MaxBody)
-	if err != nil {
-		bodyProblem(r, err).write(w, r, i.DocsURL)
+	body, r, ok := bufferBodyOrReject(w, r, i.MaxBody, i.DocsURL)
+	if !ok {
 		return
 	}
 	defer removeUploads(r, r.MultipartForm)

@@ -36,9 +36,8 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 // runUnrecorded runs next in a transaction without a record.
 func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	c := guardCall{guard: i.guard, keyless: true}
-	_, r, err := bufferBody(w, r, i.MaxBody) // a slow client must not hold a connection
-	if err != nil {
-		bodyProblem(r, err).write(w, r, i.DocsURL)
+	_, r, ok := bufferBodyOrReject(w, r, i.MaxBody, i.DocsURL) // a slow client must not hold a connection
+	if !ok {
 		return
 	}
 	defer removeUploads(r, r.MultipartForm)
