@@ -50,10 +50,8 @@ func supervise(g processGroup, limit *timeLimit, signals <-chan os.Signal, waiti
 			// A command that fails or is interrupted may leave workers behind. Only its
 			// status shows a Ctrl-C, if it had the terminal.
 			exitedAt, drain = time.Now(), drain || status.Code != 0
-			if deadline == nil {
-				deadline = time.After(ttl)
-				defer time.AfterFunc(time.Second, waiting).Stop()
-			}
+			deadline = time.After(ttl)
+			defer time.AfterFunc(time.Second, waiting).Stop()
 		case sig := <-signals:
 			drain = true
 			if sig == os.Interrupt && !exitedAt.IsZero() && time.Since(exitedAt) >= time.Second {
