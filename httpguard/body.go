@@ -9,8 +9,8 @@ import (
 	"reflect"
 )
 
-// bufferBodyOrReject is like bufferBody, but on error it sends the problem to w and reports false.
-func bufferBodyOrReject(w http.ResponseWriter, r *http.Request, limit int64, docs string) ([]byte, *http.Request, bool) {
+// bufferOrReject is like bufferBody, but on error it sends the problem to w and reports false.
+func bufferOrReject(w http.ResponseWriter, r *http.Request, limit int64, docs string) ([]byte, *http.Request, bool) {
 	body, r, err := bufferBody(w, r, limit)
 	if err != nil {
 		bodyProblem(r, err).write(w, r, docs)
@@ -52,13 +52,13 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 // A bufferedBody is a request body that bufferBody has read into memory.
 type bufferedBody struct {
 	*bytes.Reader
-	all []byte
+	all []byte // the whole body, however much of it has been read
 }
 
 func (*bufferedBody) Close() error { return nil }
 
-// rewindBody makes buffered, which a custom function may have read, the unread body of r.
-// If that function has replaced r.Body, the replacement stays unless it is used up.
+// rewindBody makes r.Body readable from the start, after a custom Operation or Fingerprint may have
+// read buffered. If that function has replaced r.Body, the replacement stays unless it is at EOF.
 func rewindBody(r *http.Request, buffered *bufferedBody) {
 	if r.Body != buffered && r.Body != nil {
 		rest := bufio.NewReader(r.Body)
@@ -74,8 +74,8 @@ func rewindBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// rewindUnlessReplaced is like rewindBody, but leaves any replacement other than a size limit
-// alone. The handler may rely on its type, and it may be empty on purpose.
+// rewindUnlessReplaced calls rewindBody if r.Body is still buffered or is an http.MaxBytesReader.
+// It keeps any other replacement: the handler may rely on its type, and it may be empty on purpose.
 func rewindUnlessReplaced(r *http.Request, buffered *bufferedBody) {
 	if r.Body == buffered || reflect.TypeOf(r.Body) == limitedBodyType {
 		rewindBody(r, buffered)
@@ -86,9 +86,8 @@ var limitedBodyType = reflect.TypeOf(http.MaxBytesReader(nil, nil, 0))
 
 var errBodyConsumed = errors.New("httpguard: request body already consumed")
 
-// recoverConsumedBody reconstructs a body that outer middleware has already parsed
-// as a form. Otherwise all such requests would appear empty and therefore equal. It
-// fails if r had a body that cannot be reconstructed.
+// recoverConsumedBody rebuilds a body that outer middleware has parsed as a form. Otherwise all
+// such requests would look empty, and thus equal. It fails if r had a body that cannot be rebuilt.
 func recoverConsumedBody(r *http.Request, hadBody bool, limit int64) ([]byte, error) {
 	body := []byte(r.PostForm.Encode())
 	switch {

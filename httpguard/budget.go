@@ -16,21 +16,20 @@ const (
 	heavyFactor = 4
 )
 
-// normalizeBudget limits how many bytes of content the process normalizes at
-// once. Normalizing needs several times the content's size, and decompression
-// multiplies that by up to 16, so a burst of requests could otherwise exhaust
-// memory. Holders do no I/O, so a slow client cannot delay others.
+// normalizeBudget limits how many bytes of content the process normalizes at once, so that a burst
+// of requests cannot exhaust memory. Normalizing needs several times the content's size, and up to
+// 16 times more after decompression. Holders do no I/O, so a slow client cannot delay others.
 var normalizeBudget = semaphore.NewWeighted(budgetSize)
 
 // A reservation is one request body's share of normalizeBudget.
 type reservation struct {
 	bodySize int64 // size of the body as received
-	heavy    bool  // whether heavyFactor applies
-	held     int64
+	heavy    bool  // the body is a form or multipart, so heavyFactor applies
+	held     int64 // bytes of normalizeBudget acquired and not yet released
 }
 
-// reserve waits until r covers size bytes of content. It gives up its current
-// share while it waits, which avoids deadlock, so call it before allocating.
+// reserve waits until r holds enough of normalizeBudget to normalize size bytes. To avoid deadlock,
+// it releases its current share while it waits, so call it before allocating.
 func (r *reservation) reserve(size int64) {
 	if size <= freeSize {
 		return
@@ -51,6 +50,7 @@ func (r *reservation) reserve(size int64) {
 	}
 }
 
+// release returns r's share to normalizeBudget. It does nothing if r holds none.
 func (r *reservation) release() {
 	if r.held > 0 {
 		normalizeBudget.Release(r.held)

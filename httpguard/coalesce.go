@@ -12,27 +12,26 @@ import (
 // errHeldLocally rejects a duplicate of a submission that this process is handling.
 var errHeldLocally = fmt.Errorf("httpguard: duplicate submission in this process: %w", redlock.ErrHeld)
 
-// lockAttempt is one attempt to acquire the lock for a submission. Concurrent
-// duplicates in this process share its result. If each made its own attempt,
-// they would queue behind each other, and the delay would make the Locker
-// appear unavailable.
+// A lockAttempt is one attempt to lock a submission (a request that SubmitOnce guards). Concurrent
+// duplicates in this process share its result. Separate attempts would queue behind each other, and
+// the delay would make the Locker appear unavailable.
 type lockAttempt struct {
 	done      chan struct{} // closed once admission is set
 	admission               // result for the waiting duplicates
 }
 
-// admission is the decision about a submission, with its cause.
+// An admission is SubmitOnce's decision whether a request may run, with its cause.
 type admission struct {
 	Decision
-	err   error
+	err   error     // why the lock was not acquired, or nil
 	until time.Time // if Refused, when the conflicting lease may expire
 }
 
 // attemptTable holds the open lock attempts of one SubmitOnce middleware. An
 // attempt is open while it is running or a localLease keeps it in the table.
 type attemptTable struct {
-	mu   sync.Mutex // guards open
-	open map[string]*lockAttempt
+	mu   sync.Mutex              // guards open
+	open map[string]*lockAttempt // the open attempts, by lock key
 }
 
 // loadOrCreate returns the open attempt for key. If there is none, it creates one,
@@ -48,6 +47,7 @@ func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created b
 	return attempt, true
 }
 
+// remove deletes attempt from the table, unless a newer attempt for key has replaced it.
 func (t *attemptTable) remove(key string, attempt *lockAttempt) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,8 +75,7 @@ func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
 	}
 }
 
-// runAttempt tries to acquire the lock and publishes the result to the duplicates
-// waiting for attempt.
+// runAttempt tries to lock key, and publishes the result to the duplicates that wait for attempt.
 func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm admission, lease Lease) {
 	leaveOpen := false
 	defer func() { // deferred so that it runs even if the Locker panics
@@ -104,9 +103,8 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
 		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
-		// A local lease keeps rejecting duplicates in this process. It is
-		// needed if the Locker is unavailable, and also with Renew, in case the
-		// distributed lease is lost while the handler runs.
+		// A localLease keeps rejecting duplicates in this process. Use one if the Locker is
+		// unavailable, and with Renew, in case the Locker's lease is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
 			leaveOpen, lease = true, s.newLocalLease(key, attempt)
@@ -122,17 +120,17 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 // combinedLease pairs a distributed lease with a local one, which remains in effect
 // if the distributed lease is lost.
 type combinedLease struct {
-	lease Lease
-	local *localLease
+	lease Lease       // from the Locker
+	local *localLease // rejects duplicates in this process only
 }
 
-// KeepAlive implements Lease.
+// KeepAlive keeps both leases from expiring.
 func (l *combinedLease) KeepAlive() {
 	l.local.KeepAlive()
 	l.lease.KeepAlive()
 }
 
-// Release implements Lease.
+// Release releases both leases.
 func (l *combinedLease) Release(ctx context.Context) error {
 	l.local.Release(ctx)
 	return l.lease.Release(ctx)
@@ -141,19 +139,20 @@ func (l *combinedLease) Release(ctx context.Context) error {
 // localLease keeps a finished lockAttempt in the attemptTable, so that this
 // process rejects duplicates even while the Locker is unavailable.
 type localLease struct {
-	end   func()
-	timer *time.Timer
+	end   func()      // removes the attempt from the attemptTable
+	timer *time.Timer // calls end when the lease expires
 }
 
+// newLocalLease returns a lease that keeps attempt in the table for TTL plus margin.
 func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
 	end := func() { s.attempts.remove(key, attempt) }
 	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}
 }
 
-// KeepAlive implements Lease.
+// KeepAlive cancels the expiry, so that the lease lasts until Release.
 func (l *localLease) KeepAlive() { l.timer.Stop() }
 
-// Release implements Lease.
+// Release stops rejecting duplicates in this process.
 func (l *localLease) Release(context.Context) error {
 	l.timer.Stop()
 	l.end()

@@ -14,29 +14,27 @@ import (
 // members or form fields, the multipart boundary, or the compression level.
 type content struct {
 	kind string // media type; empty if missing or malformed
-	text []byte // bytes to compare
+	text []byte // the bytes that fingerprints cover: normalized if possible, else raw
 
-	// representation is "parts" if text holds normalized multipart parts, "bytes" if it
-	// holds decompressed JSON that failed strict parsing, and otherwise empty.
-	// It is hashed so that different representations cannot collide.
+	// representation says what text holds: "parts" for normalized multipart parts, "bytes" for
+	// decompressed JSON that failed strict parsing, and otherwise "". Fingerprints cover it, so
+	// that different representations cannot collide.
 	representation string
 
-	// hasLegacy reports whether the body may have a different legacy fingerprint,
-	// which older versions computed from the raw body. Stored records may still
-	// have legacy fingerprints.
+	// hasLegacy reports that a stored record of this body may have a different, legacy fingerprint,
+	// which older versions computed from the raw body.
 	hasLegacy bool
 
 	// opaque reports whether the body could not be normalized. If so, another
 	// body may be equivalent even though its bytes differ.
 	opaque bool
 
-	// truncatable reports whether older versions may have fingerprinted a
-	// prefix of the decompressed body. See normalization.truncate.
+	// truncatable reports that the body exceeds the decompression limit, and that older versions
+	// may have fingerprinted a prefix of the output. See normalization.truncate.
 	truncatable bool
 }
 
-// normalizer converts request bodies to a form in which equivalent bodies are
-// equal.
+// A normalizer rewrites request bodies so that equivalent ones have the same bytes.
 type normalizer struct {
 	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
 	depth  int                 // remaining levels of multipart nesting
@@ -45,17 +43,15 @@ type normalizer struct {
 // A normalization is the state of normalizing one request body.
 type normalization struct {
 	normalizer
-	memory reservation
+	memory reservation // this body's share of normalizeBudget, which limits memory use
 
-	// truncate reproduces a fault of older versions, so that their records can
-	// be matched: if the decompressor had consumed all input on reaching the
-	// limit, they ignored the rest of its output.
+	// truncate reproduces a bug of older versions, to match their records: if the decompressor has
+	// consumed all input on reaching the size limit, the rest of its output is ignored.
 	truncate bool
 }
 
-// minJSONDepth is the JSON nesting depth that is always accepted, even if the
-// scheme's limit is lower, because stores already hold records of requests
-// nested that deeply.
+// minJSONDepth is the JSON nesting depth that is accepted even if the scheme's limit is lower,
+// because stores already hold records of requests nested that deeply.
 const minJSONDepth = 64
 
 // normalize returns the content of a body with the given type and encoding. It
@@ -71,8 +67,7 @@ func (n *normalization) run(contentType, encoding string, body []byte) (content,
 	return n.normalizeContent(contentType, encoding, body)
 }
 
-// normalizeContent normalizes a request body, its decompressed form or one of
-// its parts.
+// normalizeContent normalizes a request body, a decompressed body or one multipart part.
 func (n *normalization) normalizeContent(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
 	// badParams is true for a type such as "application/json; utf-8". Legacy
@@ -142,9 +137,8 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 	return c, nil
 }
 
-// normalizeDecompressed returns the content of a decompressed body. JSON that
-// fails strict parsing is not an error here: it is compared byte for byte, and
-// the handler decides whether to reject it.
+// normalizeDecompressed returns the content of a decompressed body. JSON that fails strict parsing
+// is no error here: it is compared byte for byte, and the handler decides whether to reject it.
 func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalizeContent(contentType, "", plain)
 	if err != nil {
@@ -155,8 +149,7 @@ func (n *normalization) normalizeDecompressed(contentType string, plain []byte) 
 	return c
 }
 
-// mediaType returns contentType without its parameters, or "" if it is
-// malformed.
+// mediaType returns contentType without its parameters, or "" if it is malformed.
 func mediaType(contentType string) string {
 	media, _, err := mime.ParseMediaType(contentType)
 	if err != nil {
@@ -169,9 +162,8 @@ func isJSON(media string) bool {
 	return media == "application/json" || strings.HasSuffix(media, "+json")
 }
 
-// sortedQuery returns the query with its parameters sorted by name. Parameters
-// with the same name keep their order, because a=1&a=2 may differ in meaning
-// from a=2&a=1.
+// sortedQuery returns the query with its parameters sorted by name. Those with the same name keep
+// their order, because a=1&a=2 may not mean the same as a=2&a=1.
 func sortedQuery(raw string) string {
 	if raw == "" {
 		return ""

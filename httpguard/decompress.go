@@ -24,11 +24,9 @@ const (
 // may expand to the limit, so their number must be bounded as well.
 const maxCodings = 5
 
-// decompress reverses the encodings listed in a Content-Encoding header. It
-// supports gzip, deflate and identity (no encoding). Common charset names,
-// which many clients send in this header, are treated as identity. To bound
-// memory use, the output is limited to 16 times the input or 1 MiB, whichever
-// is larger.
+// decompress reverses the encodings listed in a Content-Encoding header: gzip, deflate or identity
+// (no encoding). Common charset names, which many clients send in this header, count as identity.
+// To bound memory use, the output is limited to 16 times the input or 1 MiB, whichever is larger.
 func (n *normalization) decompress(encoding string, body []byte) ([]byte, decompressStatus) {
 	limit := max(1<<20, 16*int64(len(body)))
 	var codings []string
@@ -70,8 +68,7 @@ func (n *normalization) decompress(encoding string, body []byte) ([]byte, decomp
 	return body, decompressed
 }
 
-// newDecompressor returns a reader that decodes in. The status is decompressed
-// if it succeeds.
+// newDecompressor returns a reader that decodes in. On success, the status is decompressed.
 func newDecompressor(coding string, in *bytes.Reader) (out io.Reader, status decompressStatus) {
 	var err error
 	switch coding {

@@ -5,21 +5,20 @@ import (
 	"net/http"
 )
 
-// SubmitOnce leaves a request with an idempotency key to Idempotent, which may
-// not guard the request's method. Whichever middleware runs first therefore
-// leaves a delegation in the context, so that the second knows whether the
-// request still needs SubmitOnce's lock.
+// A delegation is a context value through which SubmitOnce and Idempotent agree which of them
+// guards a request that has an idempotency key. SubmitOnce leaves such a request to Idempotent,
+// which may not guard its method. The outer middleware sets the value, so that the inner one knows
+// whether the request still needs SubmitOnce's lock.
 type delegation struct {
-	// If SubmitOnce ran first, once is that middleware and original is the
-	// request as it received it.
-	once     *submitOnce
-	original *http.Request
+	once     *submitOnce   // the outer SubmitOnce that left the request to Idempotent, or nil
+	original *http.Request // the request as that SubmitOnce received it
 
-	declined bool // Idempotent has passed the request on without guarding it
+	declined bool // an outer Idempotent does not guard the method, so SubmitOnce must lock
 }
 
-type delegationKey struct{}
+type delegationKey struct{} // the context key of a delegation
 
+// delegationOf returns the delegation in r's context, or the zero value.
 func delegationOf(r *http.Request) delegation {
 	d, _ := r.Context().Value(delegationKey{}).(delegation)
 	return d
@@ -29,8 +28,8 @@ func withDelegation(r *http.Request, d delegation) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), delegationKey{}, d))
 }
 
-// serveKeyed handles a request that has an idempotency key. It takes the lock
-// only if Idempotent has already declined the request.
+// serveKeyed handles a request that has an idempotency key. It takes the lock only if an outer
+// Idempotent has passed the request on unguarded. Otherwise it leaves the request to Idempotent.
 func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if delegationOf(r).declined && RunOf(r.Context()) == nil {
 		s.serveLocked(w, r, r, next)
@@ -39,8 +38,9 @@ func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next htt
 	serveCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
 }
 
-// offerToSubmitOnce passes on a request that Idempotent does not guard. If SubmitOnce left
-// the request to Idempotent, it is served under SubmitOnce's lock.
+// offerToSubmitOnce passes to next a request that Idempotent does not guard by its key. If an outer
+// SubmitOnce left the request to Idempotent, next runs under that SubmitOnce's lock. Otherwise a
+// request with a key is marked as declined, so that an inner SubmitOnce locks it.
 func (i *idempotent) offerToSubmitOnce(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	d := delegationOf(r)
 	switch {

@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// A graceContext is like its parent, but reports a disconnect late. Deriving it from
-// context.WithoutCancel would lose the parent's cause.
+// A graceContext is like its parent, but delays the cancellation that a client's disconnect causes.
+// It is not derived from context.WithoutCancel, which would lose the parent's cause.
 type graceContext struct {
 	context.Context
-	done chan struct{}
-	err  error // set before done is closed
+	done chan struct{} // closed when the parent is done and any delay has passed
+	err  error         // set before done is closed
 }
 
-// outlastDisconnect returns a context that ends with parent, except that a cancellation without a
-// cause is held back until grace has passed from now, or until endGrace is called.
+// outlastDisconnect returns a context that is done when parent is, but delays a cancellation
+// without a cause, such as a disconnect. The delay ends after grace from now, at parent's deadline,
+// or when endGrace is called, whichever is first.
 func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context.Context, endGrace func()) {
 	until := time.Now().Add(grace)
 	deadline, hasDeadline := parent.Deadline()

@@ -79,6 +79,7 @@ func isUnreserved(c byte) bool {
 	return c == '-' || c == '.' || c == '_' || c == '~'
 }
 
+// normalizeText applies the scheme's Unicode normalization, if any, to text.
 func (n normalizer) normalizeText(text string) string {
 	if normal := n.scheme.Text([]byte(text)); string(normal) != text {
 		return string(normal)

@@ -15,6 +15,7 @@ func failsWithStatusOK(h http.Header) bool {
 	return isGRPC(h) || hasTypePrefix(h, "application/connect+")
 }
 
+// hasTypePrefix reports whether h's Content-Type, in lower case, starts with prefix.
 func hasTypePrefix(h http.Header, prefix string) bool {
 	return strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), prefix)
 }

@@ -14,9 +14,8 @@ import (
 var storable = headerSet("Content-Type", "X-Content-Type-Options", "Content-Language", "Content-Encoding", "Content-Disposition",
 	"Content-Location", "Location", "Etag", "Last-Modified", "Link", "Vary")
 
-// unstorable is the set of headers that are never replayed, even if listed in
-// IdempotentConfig.StoreHeaders, because they are specific to a connection,
-// time, trace or session.
+// unstorable is the set of headers that are never replayed, even if IdempotentConfig.StoreHeaders
+// lists them, because they are specific to a connection, time, trace or session.
 var unstorable = headerSet("Set-Cookie", "Set-Cookie2", "Authorization", "Authentication-Info", "Www-Authenticate",
 	"Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	"Date", "Age", "Server", "Content-Length",
@@ -38,7 +37,8 @@ func resolveHeader(setting, name, fallback string) (string, error) {
 // headerName matches a token as defined in RFC 9110, section 5.6.2.
 var headerName = regexp.MustCompile("^[0-9A-Za-z!#$%&'*+.^_`|~-]+$")
 
-// allowedHeaders returns the set of headers that c stores, unless they are unstorable.
+// allowedHeaders returns the headers to store: the defaults and StoreHeaders, without ReplayHeader.
+// The set may include unstorable headers, which storedHeader drops.
 func (c IdempotentConfig) allowedHeaders() map[string]bool {
 	allowed := headerSet(splitNames(c.StoreHeaders)...)
 	maps.Copy(allowed, storable)
@@ -79,13 +79,11 @@ func storedHeader(before, after http.Header, allowed map[string]bool) http.Heade
 	return stored
 }
 
-// cumulative is the set of headers to which a handler and its middleware add
-// values independently.
+// cumulative is the set of headers to which a handler and its middleware add values independently.
 var cumulative = headerSet("Set-Cookie", "Vary", "Link", "Server-Timing")
 
-// applyHeaderDiff applies the differences between before and after to h. It
-// preserves other entries, because outer middleware may add headers while the
-// handler runs, or whenever a status is written.
+// applyHeaderDiff applies the differences between before and after to h. It keeps other entries,
+// because outer middleware may add headers while the handler runs, or whenever a status is written.
 func applyHeaderDiff(h, before, after http.Header) {
 	for name, old := range before {
 		if _, kept := after[name]; kept {
@@ -114,8 +112,7 @@ func mergeValues(name string, current, before, after []string) []string {
 	return append(kept, added...)
 }
 
-// withoutValues returns a copy of values that lacks one occurrence of each
-// element of removed.
+// withoutValues returns a copy of values that lacks one occurrence of each element of removed.
 func withoutValues(values, removed []string) []string {
 	values = slices.Clone(values)
 	for _, value := range removed {

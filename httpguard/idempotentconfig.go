@@ -289,8 +289,8 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 	return c, c.validate()
 }
 
-// withStandardSpellings returns methods and their upper-case forms, except the safe
-// ones. The original spellings stay, because a client may send them.
+// withStandardSpellings returns methods plus the trimmed, upper-case spelling of each one that is
+// not a safe method. The original spellings stay, because a client may send them.
 func withStandardSpellings(methods []string) []string {
 	all := slices.Clone(methods)
 	for _, name := range splitNames(methods) {
@@ -301,8 +301,7 @@ func withStandardSpellings(methods []string) []string {
 	return all
 }
 
-// splitNames returns the methods or header names in list. Neither can contain a
-// space or a comma.
+// splitNames splits list's entries at spaces and commas, which no method or header name contains.
 func splitNames(list []string) []string {
 	return strings.Fields(strings.ReplaceAll(strings.Join(list, " "), ",", " "))
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// problemForError returns the problem for a request that was neither executed nor
-// replayed.
+// problemForError returns the problem for a request that was neither executed nor replayed.
 func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempotency.Result, err error) problem {
 	var running *idempotency.InProgressError
 	var undecided *idempotency.UnknownError
@@ -48,7 +47,7 @@ func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
 	return i.StatusURL(r, c.Key)
 }
 
-// selectStatus returns the status code for the configured Statuses preset.
+// selectStatus returns accepted if the Statuses setting is Accepted, and otherwise draft.
 func (i *idempotent) selectStatus(draft, accepted int) int {
 	if i.Statuses == Accepted {
 		return accepted
@@ -73,7 +72,7 @@ func (i *idempotent) inProgressProblem(c guardCall, location string, after time.
 	}
 	if c.keyless {
 		p.detail = "An identical request is still being processed, so this one was not. " + checkFirst
-		p.retryAfter = time.Second // a later retry could miss the window
+		p.retryAfter = time.Second // after KeylessWindow, a retry would run as a new request
 	}
 	return p
 }
@@ -81,6 +80,7 @@ func (i *idempotent) inProgressProblem(c guardCall, location string, after time.
 // checkFirst is the advice for a client without a key, whose retry could execute as a new request.
 const checkFirst = "Check the result of the first request before you submit it again."
 
+// outcomeUnknownProblem returns the problem for an operation that may or may not have taken effect.
 func (i *idempotent) outcomeUnknownProblem(c guardCall, location string, after time.Duration) problem {
 	p := problem{
 		status: i.pendingStatus(c), name: "outcome-unknown", title: "The outcome is not known yet",
@@ -98,6 +98,7 @@ func (i *idempotent) outcomeUnknownProblem(c guardCall, location string, after t
 	return p
 }
 
+// mismatchProblem returns the problem for a key that was already used for a different request.
 func (i *idempotent) mismatchProblem() problem {
 	return problem{
 		status: i.selectStatus(http.StatusUnprocessableEntity, http.StatusConflict), name: "mismatch", title: "The key was used for a different request",
@@ -106,9 +107,8 @@ func (i *idempotent) mismatchProblem() problem {
 	}
 }
 
-// notComparableProblem returns the problem for a body that differs from the
-// original but may be equivalent. Resending it with a new key could execute the
-// operation twice.
+// notComparableProblem returns the problem for a reused key whose body differs from the original
+// but may be equivalent. Resending it with a new key could execute the operation twice.
 func (i *idempotent) notComparableProblem() problem {
 	return problem{
 		status: i.selectStatus(http.StatusUnprocessableEntity, http.StatusConflict), name: "not-comparable",
@@ -132,6 +132,7 @@ func (i *idempotent) keyInvalidProblem(err error) problem {
 	}
 }
 
+// notCanonicalProblem returns the 400 for a body that cannot be fingerprinted, such as invalid JSON.
 func notCanonicalProblem(err error) problem {
 	p := problem{
 		status: http.StatusBadRequest, name: "not-canonical", title: "The request body is ambiguous or invalid",
@@ -155,7 +156,8 @@ func (c guardCall) storeUnavailableProblem() problem {
 	return p
 }
 
-// notStoredProblem invites no retry without a key, because it might not be recognized as one.
+// notStoredProblem returns the 503 for a request that may have run, but whose result may not be
+// stored. Without a key it advises against a retry, which could execute as a new request.
 func (c guardCall) notStoredProblem() problem {
 	p := c.storeUnavailableProblem()
 	p.detail = "The request may have been processed, but its result could not be stored. Retry later with the same key."
@@ -166,7 +168,8 @@ func (c guardCall) notStoredProblem() problem {
 	return p
 }
 
-// commitRefusedProblem omits the database's reason, which can contain other users' data.
+// commitRefusedProblem returns the 503 for a commit that the database rejected. It omits the
+// database's reason, which can contain other users' data.
 func (c guardCall) commitRefusedProblem() problem {
 	p := c.notStoredProblem()
 	p.title = "The request could not be saved"
@@ -194,10 +197,12 @@ func (c guardCall) notCurrentProblem() problem {
 	return c.storeUnavailableProblem()
 }
 
+// rolledBackProblem returns the 500 for a handler that was rolled back because of cause.
 func rolledBackProblem(cause mistake) problem {
 	return handlerFailedProblem("The handler " + string(cause) + ". Its transaction was rolled back.")
 }
 
+// txEndedProblem returns the 500 for a handler that itself called Commit or Rollback.
 func txEndedProblem() problem {
 	return handlerFailedProblem("The handler called Commit or Rollback, which only the guard may do. The request may have been processed.")
 }
@@ -206,6 +211,7 @@ func handlerFailedProblem(detail string) problem {
 	return problem{status: http.StatusInternalServerError, name: "handler-failed", title: "The handler failed", detail: detail}
 }
 
+// replayUnavailableProblem returns the 409 for a completed request whose response cannot be replayed.
 func replayUnavailableProblem(location string) problem {
 	return problem{
 		status: http.StatusConflict, name: "replay-unavailable", title: "The original response is unavailable",
@@ -221,6 +227,7 @@ func misconfiguredProblem() problem {
 	}
 }
 
+// rpcProblem returns the 500 with which a transactional guard rejects gRPC and Connect streams.
 func rpcProblem() problem {
 	p := misconfiguredProblem()
 	p.detail = "The transactional guard cannot protect gRPC, gRPC-Web or Connect streams, because their failures have status 200. " +

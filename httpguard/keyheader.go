@@ -8,16 +8,14 @@ import (
 	"unicode/utf8"
 )
 
-// standardHeader is the header defined by
-// draft-ietf-httpapi-idempotency-key-header.
+// standardHeader is the header defined by draft-ietf-httpapi-idempotency-key-header.
 const standardHeader = "Idempotency-Key"
 
 const maxKey = 255 // bytes, without quotes
 
-// parseKey returns the idempotency key in the given header values. The IETF
-// draft requires a quoted String (RFC 9651), but most clients omit the quotes,
-// so both forms are accepted unless strict is set. The error text is sent to
-// the client.
+// parseKey returns the idempotency key in the given header values. The IETF draft requires a quoted
+// String (RFC 9651), but most clients omit the quotes, so both forms are accepted unless strict is
+// set. The error text is sent to the client.
 func parseKey(lines []string, strict bool) (string, error) {
 	if len(lines) != 1 {
 		return "", fmt.Errorf("it must appear exactly once, but appears %d times", len(lines))
@@ -45,18 +43,16 @@ func parseKey(lines []string, strict bool) (string, error) {
 	return key, nil
 }
 
-// parameters matches a parameter list (RFC 9651, section 4.2.3.2). The IETF
-// draft defines no parameters; unknown ones are ignored for forward
-// compatibility.
+// parameters matches the parameter list that may follow a key (RFC 9651, section 4.2.3.2). The IETF
+// draft defines none; unknown ones are ignored for forward compatibility.
 var parameters = regexp.MustCompile(`^(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:` + strings.Join([]string{
 	`-?[0-9]{1,12}\.[0-9]{1,3}`, `@?-?[0-9]{1,15}`, // Decimal; Integer and Date
 	`"(?:[ !#-\[\]-~]|\\["\\])*"`, `%"(?:[ !#$&-~]|%[0-9a-f]{2})*"`, // String and Display String
 	"[A-Za-z*][0-9A-Za-z!#$%&'*+.^_`|~:/-]*", `:[0-9A-Za-z+/=]*:`, `\?[01]`, // Token, Byte Sequence, Boolean
 }, "|") + `))?)*$`)
 
-// parseUnquotedKey returns the unquoted key at the start of text and the
-// remainder. It rejects list syntax such as "a, b", which may be two header
-// lines that a proxy has joined.
+// parseUnquotedKey returns the unquoted key at the start of text, and the remainder. It rejects
+// list syntax such as "a, b", which may be two header lines that a proxy has joined.
 func parseUnquotedKey(text string) (key, rest string, err error) {
 	for i := range len(text) {
 		switch c := text[i]; {
@@ -71,8 +67,7 @@ func parseUnquotedKey(text string) (key, rest string, err error) {
 	return text, "", nil
 }
 
-// parseQuotedKey returns the String (RFC 9651, section 4.2.5) at the start of text
-// and the remainder.
+// parseQuotedKey returns the String (RFC 9651, section 4.2.5) that starts text, and the remainder.
 func parseQuotedKey(text string) (key, rest string, err error) {
 	var b strings.Builder
 	for i := 1; i < len(text); i++ {

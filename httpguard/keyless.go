@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// serveKeyless handles a request that has a guarded method but no key. Such a request is windowed
-// if it gets a record that is identified by its content, and unrecorded if it gets only a
-// transaction. Otherwise it passes through.
+// serveKeyless handles a request that has a guarded method but no key. Required rejects it. With
+// KeylessWindow and a principal, it is "windowed": its content identifies its record. Otherwise it is
+// "unrecorded" with a transactional guard, which gives it only a transaction, or it passes through.
 func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if i.Required {
 		i.keyMissingProblem().write(w, r, i.DocsURL)
@@ -34,9 +34,9 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 	}))
 }
 
-// serveWindowed guards a request that is identified by its content.
+// serveWindowed guards a keyless request for KeylessWindow, under a key derived from its content.
 func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
-	body, r, ok := bufferBodyOrReject(w, r, i.MaxBody, i.DocsURL)
+	body, r, ok := bufferOrReject(w, r, i.MaxBody, i.DocsURL)
 	if !ok {
 		return
 	}
@@ -44,15 +44,15 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	buffered := r.Body.(*bufferedBody)
 	c := guardCall{guard: i.windowGuard, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
-	// A custom Operation and Fingerprint may both omit the path, but it can name the resource.
+	// Add the path, which can name the resource: a custom Operation and Fingerprint may both omit it.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
 	rewindBody(r, buffered)
 	i.runOrReplay(w, r, c, next)
 }
 
-// windowedFingerprint returns the fingerprint of a windowed request. Invalid content is compared
-// byte for byte, and rejecting it is left to the handler.
+// windowedFingerprint returns the fingerprint of a keyless request, under the first scheme. Invalid
+// content is compared byte for byte, and rejecting it is left to the handler.
 func (i *idempotent) windowedFingerprint(r *http.Request, body []byte) fingerprint.Print {
 	scheme := i.Schemes[0]
 	print, err := i.Fingerprint(scheme, r, body)

@@ -44,8 +44,8 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 	}
 }
 
-// failureOf returns the error that tells the guard why no response is stored. The outcome is
-// unknown unless effect is NoEffect.
+// failureOf wraps err, the reason why no response is stored, for Guard.Do. If effect is NoEffect,
+// the result makes the guard free the key. Otherwise the guard records the outcome as unknown.
 func failureOf(ctx context.Context, effect Effect, err error) error {
 	if effect == NoEffect {
 		return idempotency.NoEffect(err)
@@ -56,7 +56,7 @@ func failureOf(ctx context.Context, effect Effect, err error) error {
 	return err
 }
 
-// A statusError is the status of a response that is not stored.
+// A statusError reports to the guard that the handler's HTTP status rules out storing the response.
 type statusError int
 
 func (e statusError) Error() string { return fmt.Sprintf("httpguard: response status %d", int(e)) }

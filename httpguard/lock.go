@@ -60,6 +60,7 @@ func Quorum(locker *redlock.Locker) Locker {
 	return quorumLocker{lockaccess.To(locker.WithoutFencing()).WithoutMaxWait(), new(atomic.Bool)}
 }
 
+// A quorumLocker is the [Locker] that [Quorum] returns.
 type quorumLocker struct {
 	locker   *redlock.Locker
 	inOutage *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
@@ -69,10 +70,10 @@ const (
 	// outageThreshold is how long TryAcquire retries without a quorum before it
 	// considers the lock unavailable.
 	outageThreshold = 500 * time.Millisecond
-	// minAttempt is how long a retry may take, however late it begins.
+	// minAttempt is the shortest timeout of a retry, even if quorumTimeout has nearly passed.
 	minAttempt = outageThreshold / 5
-	// hungAttempt is how long an attempt may take while the nodes are known to hang. It
-	// still finds a lease of this process, and reports the failure to the Locker's trace.
+	// hungAttempt is the timeout of an attempt while isHung is true. Such an attempt still detects
+	// a lease that this process holds, and reports the failure to the Locker's trace.
 	hungAttempt = time.Millisecond
 )
 
@@ -81,19 +82,20 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	if err != nil {
 		return nil, err
 	}
-	// No handler sees the lease's context, so a notice would only report false losses.
+	// Disable Config.Notice: no handler sees the lease's context, so it would only report false losses.
 	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.inOutage}, nil
 }
 
-// quorumTimeout returns how long a request waits for a quorum. The default NodeTimeout does
-// not raise it, because that grows with the TTL and is longer for one node.
+// quorumTimeout returns how long a request waits for a quorum: outageThreshold, or an explicit
+// NodeTimeout if that is longer. It ignores the default NodeTimeout, which grows with the TTL and
+// is longer for one node.
 func (q quorumLocker) quorumTimeout() time.Duration {
 	return max(outageThreshold, lockaccess.To(q.locker).NodeTimeout())
 }
 
 // isHung reports whether a known outage continues with nodes that do not reply.
 func (q quorumLocker) isHung() bool {
-	// The request that found the outage was sent a little after its wait began.
+	// Use 9/10, because the command that timed out was sent a little after its quorumTimeout began.
 	return q.inOutage.Load() && lockaccess.To(q.locker).IsHung(q.quorumTimeout()*9/10)
 }
 
@@ -134,6 +136,7 @@ func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error)
 	}
 }
 
+// Remaining asks the nodes how long key stays locked. It returns zero on error or if they hang.
 func (q quorumLocker) Remaining(ctx context.Context, key string) time.Duration {
 	if q.isHung() {
 		return 0

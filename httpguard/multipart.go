@@ -16,10 +16,9 @@ const (
 	maxLevels = 4    // maximum multipart nesting depth
 )
 
-// normalizeMultipart returns the length-prefixed headers and content of each part,
-// in order, omitting the boundary, preamble and epilogue. It reports whether any
-// part is opaque. If the body is malformed or exceeds maxParts or maxLevels, ok is
-// false.
+// normalizeMultipart returns the length-prefixed headers and content of each part, in order,
+// without the boundary, preamble and epilogue. opaque reports that a field could not be normalized.
+// If the body is malformed or exceeds maxParts or maxLevels, ok is false.
 func (n *normalization) normalizeMultipart(boundary string, body []byte) (text []byte, opaque, ok bool) {
 	if boundary == "" || n.depth == 0 {
 		return nil, false, false
@@ -47,9 +46,8 @@ func (n *normalization) normalizeMultipart(boundary string, body []byte) (text [
 	}
 }
 
-// appendPart appends one part to text. Fields are normalized; files are copied
-// verbatim, regardless of their type. It reports whether the part is a field
-// that could not be normalized.
+// appendPart appends one part to text. It normalizes a field, but copies a file verbatim, whatever
+// its type. opaque reports that the part is a field that could not be normalized.
 func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byte) (_ []byte, opaque bool) {
 	var header []byte
 	for _, name := range slices.Sorted(maps.Keys(part.Header)) {
@@ -70,9 +68,8 @@ func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byt
 	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(representation)), body), opaque
 }
 
-// normalizePartHeader returns the canonical value of a part's header and reports
-// whether the header is significant. Content-Length and identity transfer encodings
-// are not, because only some clients send them.
+// normalizePartHeader returns the canonical value of a part's header, and whether to fingerprint it.
+// Content-Length and identity transfer encodings are left out, because only some clients send them.
 func (n normalizer) normalizePartHeader(name, value string) (canonical string, significant bool) {
 	switch name {
 	case "Content-Length":

@@ -12,38 +12,36 @@ import (
 // be stored before the client receives it. Once the body exceeds limit bytes,
 // the response cannot be stored and is streamed to the client instead.
 //
-// The buffered response is sent as the handler wrote it. The recorder adds no
-// Content-Length or Content-Type, because outer middleware may compress the
-// body.
+// The buffered response is sent as the handler wrote it. The recorder adds no Content-Length or
+// Content-Type, because outer middleware may compress the body.
 //
-// The recorder has no Unwrap or Hijack method, because either would let the
-// client see a response that may still change. With Unwrap, flushing the
-// underlying writer could even send the default status 200 while the handler's
-// 201 is still buffered.
+// The recorder has no Unwrap or Hijack method, because either would let the client see a response
+// that may still change. With Unwrap, flushing the underlying writer could even send the default
+// status 200 while the handler's 201 is still buffered.
 //
 // Flushing a buffered response sends nothing but reports success, because some
 // frameworks panic if a flush fails.
 type recorder struct {
-	w      http.ResponseWriter
-	before http.Header // w's headers before the handler ran
-	header http.Header // headers that the handler modifies
-	limit  int64
+	w      http.ResponseWriter // the underlying writer, which sends to the client
+	before http.Header         // a copy of w's headers from before the handler ran
+	header http.Header         // headers that the handler modifies
+	limit  int64               // the most body bytes to buffer: MaxResponse
 
-	status         int         // zero until a status is written
-	implied        bool        // the status defaulted to 200
-	snapshot       http.Header // snapshot of header when the status was written
-	declaredLength int64       // Content-Length set by the handler, or -1
-	countedLength  int64       // body bytes written so far
-	body           bytes.Buffer
-	flushedAt      int  // body length at the first Flush, or -1
-	sent           bool // sending to the client has started
+	status         int          // zero until a status is written
+	implied        bool         // the status defaulted to 200, so it is left to w.Write to send it
+	snapshot       http.Header  // snapshot of header when the status was written
+	declaredLength int64        // Content-Length set by the handler, or -1
+	countedLength  int64        // body bytes passed to Write, to check against declaredLength
+	body           bytes.Buffer // the part of the body that has not been sent
+	flushedAt      int          // body length at the first Flush, or -1
+	sent           bool         // sending to the client has started
 
 	answered      bool // the handler has written a status or a body
-	discardWrites bool // the response is a problem, to which a router must not append
-	passThrough   bool // the handler has ended without a response, so calls go to w
+	discardWrites bool // the guard has written a problem, to which a router must not append
+	passThrough   bool // the handler panicked or wrote nothing, so later calls go straight to w
 
 	neverStream bool // fail writes beyond limit, because the response must wait for a commit
-	overflowed  bool // such a write has failed
+	overflowed  bool // a write beyond limit has failed because of neverStream
 }
 
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
@@ -59,7 +57,7 @@ func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
 
 var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 
-// Header implements http.ResponseWriter.
+// Header returns the headers that the handler modifies, or w's own if passThrough is set.
 func (r *recorder) Header() http.Header {
 	if r.passThrough {
 		return r.w.Header()
@@ -67,9 +65,8 @@ func (r *recorder) Header() http.Header {
 	return r.header
 }
 
-// WriteHeader implements http.ResponseWriter. Only the first final status is
-// recorded. Informational responses, such as 103 Early Hints, are sent
-// immediately and are not stored.
+// WriteHeader records the first final status, and ignores later ones. Informational responses, such
+// as 103 Early Hints, are sent immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
 	if r.passThrough {
 		r.w.WriteHeader(status)
@@ -100,7 +97,7 @@ func (r *recorder) setStatus(status int) {
 	}
 }
 
-// Write implements http.ResponseWriter.
+// Write buffers p. Beyond limit, it streams the response instead, or fails if neverStream is set.
 func (r *recorder) Write(p []byte) (int, error) {
 	switch {
 	case r.passThrough:
@@ -164,8 +161,7 @@ func (r *recorder) sendBuffered() error {
 	return writeBody(r.w, body)
 }
 
-// writeBody writes body unless it is empty, because some responses do not permit a
-// body.
+// writeBody writes body unless it is empty, because some responses do not permit a body.
 func writeBody(w http.ResponseWriter, body []byte) error {
 	if len(body) == 0 {
 		return nil
@@ -177,8 +173,8 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 // isSilent reports whether the handler has neither written nor flushed a response.
 func (r *recorder) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 
-// abort discards the buffered response of a handler that panicked, and leaves the
-// answer to whoever recovers. Routers write that answer to the recorder.
+// abort discards the buffered response of a handler that panicked. It passes later writes to the
+// client, because a router that recovers from the panic writes its error to the recorder.
 func (r *recorder) abort() {
 	r.passThrough = true
 	if r.neverStream { // the transaction is rolled back
@@ -186,13 +182,14 @@ func (r *recorder) abort() {
 	}
 	discarded := r.answered && !r.sent
 	if discarded && isEchoOrGin(r.w) {
-		// The router takes the response for sent. If it adds nothing, the client gets 200.
+		// Echo and Gin saw the handler write, so they may add no error. Send 500, or the client
+		// gets 200.
 		r.w.WriteHeader(http.StatusInternalServerError)
 	}
 }
 
-// finish sends any unsent part of the response after the handler returns. After
-// silence it sends no status, because a router may still write an error.
+// finish sends any unsent part of the response after the handler returns. If the handler has
+// neither written nor flushed, it sends no status, because a router may still write an error.
 func (r *recorder) finish() {
 	if r.isSilent() {
 		applyHeaderDiff(r.w.Header(), r.before, r.header)
@@ -241,9 +238,8 @@ func (r *recorder) sniffContentType() string {
 	return http.DetectContentType(first)
 }
 
-// FlushError flushes the response if it is being streamed. Otherwise it only
-// records the position of the first flush, so that the response is later sent
-// without a computed Content-Length, like any flushed response.
+// FlushError flushes a response that is being streamed. Otherwise it only records the offset of the
+// first flush, so that the response is later sent without a computed Content-Length, as if flushed.
 func (r *recorder) FlushError() error {
 	switch {
 	case r.sent, r.passThrough:
@@ -257,14 +253,12 @@ func (r *recorder) FlushError() error {
 // Flush implements http.Flusher.
 func (r *recorder) Flush() { r.FlushError() }
 
-// SetReadDeadline sets the underlying writer's read deadline for
-// http.ResponseController.
+// SetReadDeadline sets the underlying writer's read deadline for http.ResponseController.
 func (r *recorder) SetReadDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetReadDeadline(t)
 }
 
-// SetWriteDeadline sets the underlying writer's write deadline for
-// http.ResponseController.
+// SetWriteDeadline sets the underlying writer's write deadline for http.ResponseController.
 func (r *recorder) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetWriteDeadline(t)
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// encodeResponse returns the recorded response in its stored form. If the
-// response is too large or is gRPC, the result is a tombstone, which keeps only
-// the status and the Location header.
+// encodeResponse returns the recorded response in its stored form. If the response is too large or
+// is gRPC, the result is a tombstone, which keeps only the status and the Location header.
 func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.allowed)
 	if i.Redact != nil {

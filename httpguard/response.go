@@ -78,8 +78,7 @@ func (r Response) Send(w http.ResponseWriter) error {
 	return writeBody(w, r.Body)
 }
 
-// format identifies the encoding written by Result, which resembles an HTTP/1.1
-// response.
+// format starts each stored response. It identifies Result's encoding, which resembles HTTP/1.1.
 const format = "response/1"
 
 // decodeResponse parses the Response stored in result.
@@ -102,8 +101,7 @@ func decodeResponse(result idempotency.Result) (Response, error) {
 	return r, err
 }
 
-// bodyAllowed reports whether a response with the given status may have a body
-// (RFC 9110, section 6.4.1).
+// bodyAllowed reports whether a response with status may have a body (RFC 9110, section 6.4.1).
 func bodyAllowed(status int) bool {
 	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Echo and Gin write a handler's error after the middleware has returned. Until then, a failure
-// looks exactly like a success without a body.
+// These interfaces recognize the response writers of Echo and Gin. Both routers write a handler's error
+// after the middleware has returned. Until then, a failure looks like a success without a body.
 type (
 	echoWriter interface {
 		Before(func())
@@ -15,11 +15,12 @@ type (
 	ginWriter interface{ WriteHeaderNow() }
 )
 
-// errRouterSilence is stored as the reason for an unknown outcome, so it must be short.
+// errRouterSilence reports that a handler behind Echo or Gin wrote no response. It is stored as the
+// reason for an unknown outcome, so it must be short.
 const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")
 
-// isEchoOrGin reports whether w belongs to Echo or Gin. Like http.ResponseController, it looks
-// through wrappers, such as that of Echo 5's Gzip.
+// isEchoOrGin reports whether w belongs to Echo or Gin, which may write an error after the middleware
+// returns. Like http.ResponseController, it looks through wrappers, such as that of Echo 5's Gzip.
 func isEchoOrGin(w http.ResponseWriter) bool {
 	switch w := w.(type) {
 	case echoWriter, ginWriter:
@@ -30,8 +31,9 @@ func isEchoOrGin(w http.ResponseWriter) bool {
 	return false
 }
 
-// retractSuccess breaks the connection if a handler bypassed the recorder and wrote a success to
-// Gin's writer w. That status cannot be replaced, but it is usually still in the server's buffer.
+// retractSuccess breaks the connection if a handler whose transaction failed wrote a success
+// directly to Gin's writer w. That status cannot be replaced, but it is usually still in the
+// server's buffer, so the client never receives it.
 func retractSuccess(w http.ResponseWriter) {
 	gin, ok := w.(interface {
 		ginWriter

@@ -72,9 +72,9 @@ func RunOf(ctx context.Context) *Run {
 	return run
 }
 
-type runKey struct{}
+type runKey struct{} // the context key of a *Run
 
-// runHandler calls next as the execution ex, and returns its Run.
+// runHandler calls next with ex in its context, and returns its Run. If next panics, it aborts rec.
 func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r *http.Request, next http.Handler) *Run {
 	returned := false
 	defer func() {
@@ -88,19 +88,19 @@ func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r
 	return run
 }
 
-// decideEffect returns the effect of a handler that answered c with status.
+// decideEffect returns the Effect of a handler's response: that of Run.Means, or else of Decide.
 func (i *idempotent) decideEffect(c guardCall, run *Run, status int) Effect {
 	if run.effect != 0 {
 		return run.effect
 	}
 	effect := i.Decide(status)
 	if c.keyless && effect == Final && isRejection(status) {
-		return NoEffect // the user cannot choose a new key to try again
+		return NoEffect // do not replay it: the user cannot choose a new key to try again
 	}
 	return effect
 }
 
-// isRejection reports whether status says that the request was refused.
+// isRejection reports whether status is a 4xx other than 408 and 499, whose outcome is unknown.
 func isRejection(status int) bool {
 	return status >= http.StatusBadRequest && EffectOf(status) != Ambiguous
 }

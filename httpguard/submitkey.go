@@ -10,10 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// submitKey returns the lock key for a submission, built from the user, method,
-// URL and a digest of intent, the part of the body selected by
-// SubmitConfig.Intent. The parts are unambiguous because colons in the user and
-// method are escaped and the digest has a fixed length.
+// submitKey returns the lock key for a request, built from the user, method, URL and a digest of
+// intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
+// and method are escaped and the digest has a fixed length.
 func submitKey(user string, r *http.Request, intent []byte) string {
 	target := r.URL.EscapedPath()
 	if query := sortedQuery(r.URL.RawQuery); query != "" {
@@ -24,8 +23,8 @@ func submitKey(user string, r *http.Request, intent []byte) string {
 		escapeKeyPart(target, "{}") + ":" + hex.EncodeToString(sum[:8])
 }
 
-// defaultIntent returns the whole body, normalized as by [Fingerprint]. An empty
-// body is treated as an empty JSON object.
+// defaultIntent is the default SubmitConfig.Intent. It returns the whole body, normalized as by
+// [Fingerprint]. An empty body is treated as an empty JSON object.
 func defaultIntent(r *http.Request, body []byte) []byte {
 	if len(body) == 0 {
 		return []byte("{}")
@@ -39,11 +38,10 @@ func defaultIntent(r *http.Request, body []byte) []byte {
 // prefix must fit in the 1,024-byte limit for lock keys.
 const maxEscapedPart = 256
 
-// escapeKeyPart percent-encodes non-printable bytes and the bytes listed in
-// special. Braces need escaping because Redis treats them as a hash tag. A
-// result longer than maxEscapedPart is replaced by "%~" and a digest. The replacement
-// cannot collide with a short part, because no escape sequence or path begins
-// with "%~".
+// escapeKeyPart percent-encodes the non-printable bytes of a lock key's part, and those in special.
+// Braces need escaping because Redis treats them as a hash tag. A result longer than maxEscapedPart
+// is replaced by "%~" and a digest. That cannot collide with a short part, because no escape
+// sequence or path begins with "%~".
 func escapeKeyPart(part, special string) string {
 	var b strings.Builder
 	for i := range len(part) {

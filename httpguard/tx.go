@@ -33,10 +33,10 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 	i.answerAfterTx(w, r, c, rec, err)
 }
 
-// runUnrecorded runs next in a transaction without a record.
+// runUnrecorded runs next in a transaction for a keyless request, without checking for duplicates.
 func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	c := guardCall{guard: i.guard, keyless: true}
-	_, r, ok := bufferBodyOrReject(w, r, i.MaxBody, i.DocsURL) // a slow client must not hold a connection
+	_, r, ok := bufferOrReject(w, r, i.MaxBody, i.DocsURL) // a slow client must not hold a connection
 	if !ok {
 		return
 	}
@@ -58,9 +58,8 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	i.answerAfterTx(w, r, c, rec, err)
 }
 
-// chooseEnding tells the guard how to end the transaction of a handler that has returned. It
-// returns nil to commit, guardaccess.ErrReject to commit only the record, or the reason to roll
-// back.
+// chooseEnding tells the guard how to end the transaction of a handler that has returned. It returns
+// nil to commit, guardaccess.ErrReject to commit only the record, or the reason to roll back.
 func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	switch {
 	case rec.status == 0 && isEchoOrGin(rec.w):
@@ -89,8 +88,8 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	return statusError(rec.status)
 }
 
-// A mistake says what a handler did that prevents both a commit and its response. The text is
-// sent to the client.
+// A mistake is an error by a handler that keeps the guard from committing and from sending the
+// handler's response. Its text continues "The handler", and is sent to the client.
 type mistake string
 
 func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
@@ -99,8 +98,9 @@ func (i *idempotent) tooLargeMistake() mistake {
 	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", i.MaxResponse))
 }
 
-// answerAfterTx sends the handler's response if it is true, given the guard's error. Otherwise it
-// sends a problem.
+// answerAfterTx responds once the transaction has ended with err. It sends the handler's response
+// after a commit, or after a rollback that its status caused. Otherwise, or if the handler misused
+// the transaction or lost a lock, it sends a problem.
 func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c guardCall, rec *recorder, err error) {
 	if err != nil {
 		retractSuccess(w)

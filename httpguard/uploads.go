@@ -7,9 +7,9 @@ import (
 	"sync"
 )
 
-// removeUploads deletes the temporary files of a form that was parsed on r, which is a copy of a
-// request. Package net/http does so only for the original. The form that r had when it was copied
-// is inherited, and belongs to someone else. Inside a transaction, it leaves the files to keepUploads.
+// removeUploads deletes the temporary files of a multipart form that was parsed on r, a copy of a
+// request; net/http does so only for the original. It spares inherited, the form that r had when it
+// was copied. If r's context comes from keepUploads, the deletion waits for its remove function.
 func removeUploads(r *http.Request, inherited *multipart.Form) {
 	if r.MultipartForm == nil || r.MultipartForm == inherited {
 		return
@@ -20,7 +20,7 @@ func removeUploads(r *http.Request, inherited *multipart.Form) {
 	}
 }
 
-// serveCopy passes r, which is a copy of a request, to next.
+// serveCopy passes r, a copy of a request, to next, and then removes the uploads that next parsed.
 func serveCopy(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	defer removeUploads(r, r.MultipartForm)
 	next.ServeHTTP(w, r)
@@ -33,15 +33,17 @@ func keepUploads(ctx context.Context) (_ context.Context, remove func()) {
 	return context.WithValue(ctx, keptUploadsKey{}, kept), kept.remove
 }
 
-type keptUploadsKey struct{}
+type keptUploadsKey struct{} // the context key of a *keptUploads
 
+// keptUploads holds multipart forms whose temporary files must outlast the handler's transaction.
 type keptUploads struct {
-	mu      sync.Mutex // guards the fields below
-	forms   []*multipart.Form
-	removed bool
+	mu      sync.Mutex        // guards the fields below
+	forms   []*multipart.Form // the forms whose temporary files remove will delete
+	removed bool              // remove has been called, so add keeps no more forms
 }
 
-// add keeps form. It reports false if that is too late, as it can be behind [http.TimeoutHandler].
+// add keeps form's files until remove is called. It reports false if remove has already been
+// called, as can happen behind [http.TimeoutHandler].
 func (k *keptUploads) add(form *multipart.Form) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -52,6 +54,7 @@ func (k *keptUploads) add(form *multipart.Form) bool {
 	return true
 }
 
+// remove deletes the temporary files of the kept forms.
 func (k *keptUploads) remove() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
