@@ -40,19 +40,19 @@ type Status struct {
 	Code   int       // the exit status, or 128 plus the number of Signal
 	Signal os.Signal // the signal that ended the command, or nil
 
-	AskedToExit bool // Process.Signal had been called
-	hadTerminal bool // Ctrl-C reached only the command's group
+	AskedToExit bool // Process.Signal was called before the command ended
+	// hadTerminal reports that a signal that did not come from Process.Signal ended the command
+	// while it had the terminal. A Ctrl-C has then reached only the command's group.
+	hadTerminal bool
 }
 
-// Interrupted returns the status of a command that sig has ended. sig must be a
-// syscall.Signal.
+// Interrupted returns the status of a command that sig, which must be a syscall.Signal, has ended.
 func Interrupted(sig os.Signal) Status {
 	return Status{Code: 128 + int(sig.(syscall.Signal)), Signal: sig}
 }
 
-// NotifyTermination catches the signals that ask a process to exit, and returns the
-// channel that receives them. If SIGHUP or SIGINT is ignored, as under nohup, it stays
-// ignored, also for the command.
+// NotifyTermination catches the signals that ask a process to exit, and returns their channel. If
+// SIGHUP or SIGINT is ignored, as under nohup, it stays ignored, also for the command.
 func NotifyTermination() <-chan os.Signal {
 	signals := make(chan os.Signal, 8)
 	for _, sig := range terminationSignals {

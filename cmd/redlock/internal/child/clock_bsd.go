@@ -4,5 +4,5 @@ package child
 
 import "golang.org/x/sys/unix"
 
-// sharedClock is a clock that all processes share.
+// sharedClock is the ID of the clock on which this process and its guardian measure deadlines.
 const sharedClock = unix.CLOCK_MONOTONIC

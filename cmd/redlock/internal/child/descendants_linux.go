@@ -32,8 +32,8 @@ func findDescendants(skip []descendant) (found []descendant) {
 	return found
 }
 
-// findMarked returns the processes in session that were started with envMark in their
-// environment. Unlike ancestry, that survives the death of their parents.
+// findMarked returns the processes in session that were started with envMark in their environment.
+// Unlike findDescendants, it works after their ancestors have died.
 func findMarked(envMark string, session int) []descendant {
 	return slices.DeleteFunc(readProcesses(), func(p descendant) bool {
 		if p.session != session {
@@ -44,8 +44,8 @@ func findMarked(envMark string, session int) []descendant {
 	})
 }
 
-// readProcesses returns all visible processes. It returns nil if /proc is missing
-// or belongs to another PID namespace.
+// readProcesses returns all visible processes. It returns nil if /proc is missing or belongs to
+// another PID namespace.
 func readProcesses() (all []descendant) {
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
 		return nil

@@ -17,8 +17,8 @@ import (
 // A Guardian is a second process of this program. It kills the command's group if this
 // process dies, or is paused until the command's time is up.
 type Guardian struct {
-	orders, reports *os.File // its standard input and output
-	envMark         string   // an entry in the environment of the command's processes
+	orders, reports *os.File // pipes to the guardian's standard input and from its standard output
+	envMark         string   // a NAME=1 environment entry by which the guardian finds the command's processes
 }
 
 // guardianTimeout limits each wait for the guardian, which may itself be paused.
@@ -26,7 +26,7 @@ const guardianTimeout = 5 * time.Second
 
 // StartGuardian starts a guardian for use in a [Command]. The caller must dismiss it.
 func StartGuardian() (_ *Guardian, err error) {
-	// The name is unique, so that a nested command keeps the marks of all its guardians.
+	// Use a unique variable name, so that a command under nested redlocks keeps each guardian's entry.
 	g := &Guardian{envMark: "REDLOCK_GUARDIAN_" + rand.Text()[:12] + "=1"}
 	if err = g.start(); err == nil {
 		err = g.awaitReport()
@@ -38,6 +38,7 @@ func StartGuardian() (_ *Guardian, err error) {
 	return g, nil
 }
 
+// start launches the guardian process, with pipes for orders and reports.
 func (g *Guardian) start() error {
 	path, err := ownExecutable()
 	if err != nil {
@@ -66,7 +67,7 @@ func (g *Guardian) inform(group int, timeLeft func() time.Duration) time.Duratio
 	return left
 }
 
-// keepInformed updates the deadline until p is closed.
+// keepInformed repeatedly sends the guardian the command's current deadline, until p is closed.
 func (g *Guardian) keepInformed(p *Process) {
 	for {
 		select {
@@ -88,12 +89,14 @@ func (g *Guardian) Dismiss() (killed bool) {
 	return g.awaitReport() == nil
 }
 
-// send ignores errors: without its guardian, this process still supervises the command.
+// send writes o to the guardian. It ignores errors, because this process also supervises the command.
 func (g *Guardian) send(o order) {
 	g.orders.SetWriteDeadline(time.Now().Add(guardianTimeout))
 	binary.Write(g.orders, binary.NativeEndian, o)
 }
 
+// awaitReport waits up to guardianTimeout for a byte from the guardian. The first means that it is
+// ready, and a second that it is killing the command.
 func (g *Guardian) awaitReport() error {
 	g.reports.SetReadDeadline(time.Now().Add(guardianTimeout))
 	_, err := g.reports.Read(make([]byte, 1))

@@ -12,9 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guardianName is the first argument of a guardian process. The second is its mark.
+// guardianName is os.Args[0] of a guardian process. os.Args[1] is its Guardian.envMark.
 const guardianName = "lock-guardian"
 
+// init runs the guardian instead of main if this process was started as one.
 func init() {
 	if len(os.Args) == 2 && os.Args[0] == guardianName {
 		guard(os.Args[1])
@@ -25,11 +26,12 @@ func init() {
 // An order tells a guardian what to kill, and when. The zero order dismisses it. It is small
 // enough to pass through a pipe in one piece.
 type order struct {
-	Group, Session int64         // the command's
-	Spared         int64         // the group of the guardian's parent
-	Deadline       time.Duration // on the shared clock
+	Group, Session int64         // the IDs of the command's process group and session
+	Spared         int64         // the process group of the guardian's parent, which must not be killed
+	Deadline       time.Duration // when to kill the command, as a value of readSharedClock
 }
 
+// readSharedClock returns the time on a clock that this process and its guardian share.
 func readSharedClock() time.Duration {
 	var now unix.Timespec
 	unix.ClockGettime(sharedClock, &now)
@@ -55,10 +57,11 @@ func guard(envMark string) {
 	}
 }
 
-// awaitDeadline returns the last order once it is due or the parent has died.
+// awaitDeadline reads orders from standard input. It returns the latest one when its Deadline has
+// passed, when it is the zero order, or when the parent dies.
 func awaitDeadline() (last order) {
 	for {
-		wait := 100 * time.Millisecond // a timeout does not account for a system suspend
+		wait := 100 * time.Millisecond // wake often, because Poll's timeout does not count a system suspend
 		if last.Group != 0 {
 			wait = max(0, min(wait, last.Deadline-readSharedClock()))
 		}

@@ -13,22 +13,21 @@ import (
 // A jobControl makes two process groups look like one to the user's shell: the command's,
 // and this process's, which may include a script or the rest of a pipeline.
 //
-// Only one group can be in the terminal's foreground. The system stops a member of
-// another group with SIGTTIN or SIGTTOU when it uses the terminal, so the job gives
-// the terminal to whichever group last tried.
+// Only one group can be in the terminal's foreground. A member of another group that uses the terminal
+// is stopped with SIGTTIN or SIGTTOU, so jobControl gives the terminal to whichever last tried.
 //
-// This process must not stop while the command runs, because it could not stop the
-// command in time. The job therefore catches stop signals, and stops the command first.
+// This process must not be suspended while the command runs, because it could not end the command
+// in time. So jobControl catches stop signals, and suspends the command first.
 type jobControl struct {
-	p             *Process
-	terminal      *terminal
-	signals       chan os.Signal
+	p             *Process       // the command
+	terminal      *terminal      // the controlling terminal, or nil
+	signals       chan os.Signal // receives SIGTSTP, SIGTTIN, SIGTTOU and relayedSignals
 	continued     chan os.Signal // receives SIGCONT
 	canSuspend    bool           // there is a terminal, and the shell has not disabled Ctrl-Z
-	wantsTerminal bool           // the command was the last to use the terminal
+	wantsTerminal bool           // the command was the last to use the terminal, so resume lends it
 	exited        bool           // the command itself has exited
 	suspending    bool           // the command has been asked to stop
-	paused        []int          // descendants in other groups that suspend has stopped
+	paused        []int          // IDs of the descendants in other groups that suspend has stopped
 }
 
 // stopGrace is the time that the group gets to restore the terminal after a stop signal.
@@ -37,9 +36,12 @@ const stopGrace = 100 * time.Millisecond
 // pollInterval is the shortest time between calls of lendToStopped.
 const pollInterval = 250 * time.Millisecond
 
-// newJobControl starts catching signals. The command then gets their default actions.
+// newJobControl returns a jobControl for p, and starts catching signals. A command that is started
+// afterward gets the default actions for them.
 func newJobControl(p *Process) *jobControl {
-	j := &jobControl{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1)}
+	j := &jobControl{
+		p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1),
+	}
 	j.canSuspend = j.terminal != nil && shellHandlesStops()
 	signal.Notify(j.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(j.signals, relayedSignals...)
@@ -56,9 +58,10 @@ func (j *jobControl) prepare(attr *syscall.SysProcAttr) {
 	}
 }
 
-// close returns the terminal to this process's group.
+// close returns the terminal to this process's group. It leaves SIGTTOU ignored: if that were
+// caught, a write from the background would be restarted forever.
 func (j *jobControl) close() {
-	signal.Ignore(syscall.SIGTTOU) // for good: if caught, it would restart a background write forever
+	signal.Ignore(syscall.SIGTTOU)
 	j.terminal.reclaim(j.p.ownsGroup)
 	j.terminal.close()
 }
@@ -111,7 +114,7 @@ func (j *jobControl) run(changes <-chan syscall.WaitStatus) {
 // report SIGSTOP on the BSDs.
 func stopSignal(status syscall.WaitStatus) syscall.Signal { return syscall.Signal(status >> 8 & 0xff) }
 
-// finish reports the command's exit.
+// finish takes the terminal back after the command's exit, and sends its Status to Process.Exited.
 func (j *jobControl) finish(status syscall.WaitStatus) {
 	s := Status{Code: status.ExitStatus()}
 	if status.Signaled() {
@@ -128,8 +131,8 @@ func (j *jobControl) finish(status syscall.WaitStatus) {
 	j.p.exited <- s
 }
 
-// handleStop handles a stop of the command. It returns the signal with which to suspend
-// the whole job, or zero.
+// handleStop handles a stop of the command by sig. It returns the signal with which to suspend this
+// process's group too, or zero if that group keeps running.
 func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 	switch {
 	case j.terminal == nil:
@@ -145,7 +148,7 @@ func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 	return 0 // the command stays stopped, and keeps the lock
 }
 
-// lendToStopped gives the terminal to the group if a member other than the command is
+// lendToStopped gives the terminal to the command's group if a member other than the command is
 // stopped. A wrapper such as su or timeout hides that its child has tried to use the terminal.
 func (j *jobControl) lendToStopped() {
 	if !j.suspending && j.terminal.foreground() == ownGroup() &&
@@ -155,16 +158,16 @@ func (j *jobControl) lendToStopped() {
 	}
 }
 
-// handleSignal handles a signal to this process.
+// handleSignal reclaims the terminal, suspends the command or relays sig, which this process caught.
 func (j *jobControl) handleSignal(sig os.Signal) {
 	usesTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	switch {
 	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
-		j.wantsTerminal = false // a neighbor, such as a pager, needs it
+		j.wantsTerminal = false // a process in this group, such as a pager, needs the terminal
 		j.reclaim()
 		syscall.Kill(toOwnGroup, syscall.SIGCONT)
 	case usesTerminal || sig == syscall.SIGTSTP:
-		if !j.exited { // otherwise nothing would report the stop
+		if !j.exited { // after its exit, no stop would be reported, and suspending would stay set
 			j.suspending = true
 			j.p.send(syscall.SIGTSTP)
 		}
@@ -173,15 +176,14 @@ func (j *jobControl) handleSignal(sig os.Signal) {
 	}
 }
 
-// suspend stops both groups, this process last, and resumes the command once this
-// process continues.
+// suspend stops both groups, this process last, and resumes the command when this process continues.
 func (j *jobControl) suspend(sig syscall.Signal) {
 	defer j.resume()
 	if !j.canSuspend {
 		return
 	}
 	if slices.ContainsFunc(j.p.members(), func(d descendant) bool { return !d.stopped && d.group != j.p.pid }) {
-		time.Sleep(2 * stopGrace) // a nested redlock must stop its own command, or resume would continue it
+		time.Sleep(2 * stopGrace) // let a nested redlock stop its command first, or resume would continue that
 	}
 	j.p.send(syscall.SIGSTOP) // some members may have ignored the first signal
 	j.paused = append(j.paused, j.p.signalOtherGroups(syscall.SIGSTOP)...)
@@ -199,7 +201,7 @@ func (j *jobControl) suspend(sig syscall.Signal) {
 	}
 }
 
-// resume continues the command if it may still run.
+// resume continues the stopped command, with the terminal if it wants it, unless its time is up.
 func (j *jobControl) resume() {
 	j.suspending = false
 	if !j.p.mayResume() {
@@ -214,18 +216,18 @@ func (j *jobControl) resume() {
 		j.p.send(syscall.SIGCONT)
 		return
 	}
-	// SIGCONT discards a Ctrl-Z that the stopped group has received. So keep the terminal,
-	// and get any Ctrl-Z in the group's place, until just before that signal.
+	// Lend the terminal only just before SIGCONT, which discards a Ctrl-Z that the stopped group
+	// has received. Until then, this process receives any Ctrl-Z instead.
 	j.withoutSIGTTOU(func() {
 		j.terminal.lend(j.p.pid)
 		j.p.send(syscall.SIGCONT)
 	})
 }
 
+// reclaim takes the terminal back from the command, if it was lent.
 func (j *jobControl) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.ownsGroup) }) }
 
-// withoutSIGTTOU calls f with SIGTTOU ignored, which lets a process in the background
-// change the terminal.
+// withoutSIGTTOU calls f with SIGTTOU ignored, which lets a background process change the terminal.
 func (j *jobControl) withoutSIGTTOU(f func()) {
 	signal.Ignore(syscall.SIGTTOU)
 	defer signal.Notify(j.signals, syscall.SIGTTOU)

@@ -12,8 +12,8 @@ import (
 
 // A descendant describes a process that descends from this one.
 type descendant struct {
-	pid, parent, group, session int
-	stopped                     bool
+	pid, parent, group, session int  // the IDs of the process, its parent, its process group and its session
+	stopped                     bool // suspended by a signal such as SIGSTOP
 }
 
 // members returns the processes in the command's group, and in the groups that it has
@@ -26,16 +26,17 @@ func (p *Process) members() []descendant {
 	})
 }
 
-// ownsGroup reports whether group is the command's, a member's, or has exited.
+// ownsGroup reports whether the terminal may be taken back from a process group: it is the
+// command's, one that the command has created, or has no processes left.
 func (p *Process) ownsGroup(group int) bool {
 	return group == p.pid || group > 1 &&
 		(slices.ContainsFunc(p.members(), func(d descendant) bool { return d.group == group }) || syscall.Kill(-group, 0) == syscall.ESRCH)
 }
 
-// signalOtherGroups sends SIGKILL or SIGSTOP to the members outside the command's group
-// that it would affect, and returns their IDs.
+// signalOtherGroups sends sig, SIGKILL or SIGSTOP, to the command's descendants in other groups of
+// the session, and returns their IDs. SIGSTOP skips those that are already stopped.
 func (p *Process) signalOtherGroups(sig syscall.Signal) (pids []int) {
-	for range 5 { // one may fork before it gets the signal
+	for range 5 { // repeat, because a process may fork before it gets the signal
 		before := len(pids)
 		for _, d := range p.members() {
 			if d.group != p.pid && (sig == syscall.SIGKILL || !d.stopped) && !slices.Contains(pids, d.pid) {

@@ -12,7 +12,7 @@ var terminationSignals = []os.Signal{os.Interrupt, syscall.SIGTERM}
 // A Process is a running command.
 type Process struct {
 	process *os.Process
-	exited  chan Status
+	exited  chan Status // receives the command's status once
 }
 
 // Start starts c. The caller must close the Process after it has exited.

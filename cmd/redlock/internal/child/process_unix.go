@@ -20,13 +20,13 @@ var relayedSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGAL
 // A Process is a running command and its process group. Its methods are safe for
 // concurrent use.
 type Process struct {
-	pid       int // also the ID of the group
-	timeLeft  func() time.Duration
-	exited    chan Status
-	closed    chan struct{}
-	inherited []descendant   // started by a shell that then replaced itself with this program
-	signaled  atomic.Int32   // the last signal passed to Signal, or zero
-	control   sync.WaitGroup // the goroutines that run jobControl.run and Guardian.keepInformed
+	pid       int                  // the command's process ID, and also that of its group
+	timeLeft  func() time.Duration // Command.TimeLeft: how much longer the command may run
+	exited    chan Status          // receives the command's status once
+	closed    chan struct{}        // closed by Close, to end the goroutines in control
+	inherited []descendant         // not the command's: started by a shell that then exec'd this program
+	signaled  atomic.Int32         // the last signal passed to Signal, or zero
+	control   sync.WaitGroup       // the goroutines that run jobControl.run and Guardian.keepInformed
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
@@ -71,11 +71,12 @@ func Start(c Command) (*Process, error) {
 	return p, nil
 }
 
+// mayResume reports whether the command has time left, so that it may be continued after a stop.
 func (p *Process) mayResume() bool { return p.timeLeft() > 0 }
 
-// reap sends the stops and the exit of process pid to changes. It also collects
-// adopted descendants, whose zombies would keep the group from becoming empty. It
-// returns when no child is left, so it may run until this process exits.
+// reap sends the stops and the exit of process pid to changes. It also collects adopted
+// descendants, whose zombies would keep the group from becoming empty. It returns when no child is
+// left, so it may run until this process exits.
 func reap(pid int, changes chan<- syscall.WaitStatus) {
 	for {
 		var status syscall.WaitStatus
@@ -95,7 +96,7 @@ func reap(pid int, changes chan<- syscall.WaitStatus) {
 // Exited returns a channel that receives the command's status once.
 func (p *Process) Exited() <-chan Status { return p.exited }
 
-// Signal sends sig to the group, and resumes any stopped members so that they can
+// Signal sends sig to the group. If time is left, it resumes stopped members so that they can
 // handle it.
 func (p *Process) Signal(sig os.Signal) {
 	p.signaled.Store(int32(sig.(syscall.Signal)))
@@ -105,15 +106,13 @@ func (p *Process) Signal(sig os.Signal) {
 	}
 }
 
-// Kill sends SIGKILL to the group and, on Linux, to the descendants in other groups of
-// the session.
+// Kill sends SIGKILL to the group and, on Linux, to the descendants in other groups of the session.
 func (p *Process) Kill() {
 	p.send(syscall.SIGKILL)
 	p.signalOtherGroups(syscall.SIGKILL)
 }
 
-// send sends sig to the group. That fails only if no member is left that this process
-// may signal.
+// send sends sig to the group. That fails only if no member is left that this process may signal.
 func (p *Process) send(sig os.Signal) { syscall.Kill(-p.pid, sig.(syscall.Signal)) }
 
 // Empty reports whether all processes that Kill would reach have exited.
@@ -127,9 +126,10 @@ func (p *Process) Close() {
 	p.control.Wait()
 }
 
-// RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have caused s.
-// Otherwise, or as process 1, it returns. A shell aborts a loop or a script only if its
-// child dies of the signal, and a script must also receive the signal itself.
+// RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have caused s, because a shell
+// aborts a loop or script only if its child dies of that signal. If Ctrl-C reached only the
+// command, it signals this process's whole group, because a script must receive SIGINT too. It
+// returns if s has another cause, or if this is process 1.
 func (s Status) RaiseInterrupt() {
 	if s.Signal != syscall.SIGINT {
 		return

@@ -11,6 +11,7 @@ import (
 
 const getModes, setModes = unix.TIOCGETA, unix.TIOCSETA
 
+// getForeground returns the ID of the foreground process group of the terminal fd.
 func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCGPGRP) }
 
 // bindToParent does nothing, so only a Guardian ends the command if this process is killed.
@@ -19,14 +20,14 @@ func bindToParent(*syscall.SysProcAttr) {}
 // findDescendants returns nil, so only the command's own group is known.
 func findDescendants([]descendant) []descendant { return nil }
 
-// findMarked returns nil, for the same reason.
+// findMarked returns nil, so the guardian kills only the command's own group.
 func findMarked(string, int) []descendant { return nil }
 
 // ownExecutable returns the path of this program.
 func ownExecutable() (string, error) { return os.Executable() }
 
-// shellHandlesStops reports whether this process may stop. No shell can resume the
-// group of a session leader, such as a command that ssh has started.
+// shellHandlesStops reports whether a shell could resume this process if it stopped. None can
+// resume the group of a session leader, such as a command that ssh has started.
 func shellHandlesStops() bool {
 	session, err := unix.Getsid(0)
 	return err == nil && session != ownGroup()

@@ -14,9 +14,9 @@ import (
 // Its methods ignore errors, which occur only after a hangup. Those that change the
 // terminal require SIGTTOU to be ignored.
 type terminal struct {
-	fd    int
-	lent  bool
-	modes *unix.Termios // as of the start of the loan; nil if unknown
+	fd    int           // the terminal's file descriptor
+	lent  bool          // the command has been given the foreground, and reclaim has not been called since
+	modes *unix.Termios // the terminal's settings when it was last lent; nil if unknown
 }
 
 // openTerminal returns the controlling terminal, or nil.
@@ -37,12 +37,12 @@ func (t *terminal) close() {
 // ownGroup returns the ID of this process's group.
 func ownGroup() int { return unix.Getpgrp() }
 
-// toOwnGroup makes kill signal this process's group. The negated ID would not do: in a
-// container it can be -1, which means every process.
+// toOwnGroup is the pid argument with which kill signals this process's group. The negated group ID
+// would not do: in a container it can be -1, which means every process.
 const toOwnGroup = 0
 
-// isForegroundTerminal reports whether f is the controlling terminal, with this
-// process in the foreground.
+// isForegroundTerminal reports whether f is the controlling terminal, with this process in the
+// foreground.
 func isForegroundTerminal(f *os.File) bool {
 	return (&terminal{fd: int(f.Fd())}).foreground() == ownGroup()
 }
@@ -61,7 +61,7 @@ func (t *terminal) foreground() int {
 
 func (t *terminal) isLent() bool { return t != nil && t.lent }
 
-// beginLoan records that the command is about to get the terminal.
+// beginLoan marks the terminal as lent to the command, and saves its settings for restoreModes.
 func (t *terminal) beginLoan() {
 	t.lent, t.modes = true, nil
 	if modes, err := unix.IoctlGetTermios(t.fd, getModes); err == nil {
@@ -75,9 +75,9 @@ func (t *terminal) lend(group int) {
 	unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
 }
 
-// reclaim ends the loan, and reports whether it has put this process's group in the
-// foreground. It takes the terminal only from a borrower: the shell has it if this process
-// was paused, or if a script that started it was killed.
+// reclaim ends the loan, and reports whether it has put this process's group in the foreground. It
+// does so only if isBorrower accepts the current foreground group. That may instead be the shell's,
+// if this process was paused or a script that started it was killed.
 func (t *terminal) reclaim(isBorrower func(group int) bool) bool {
 	if !t.isLent() {
 		return false
@@ -89,7 +89,7 @@ func (t *terminal) reclaim(isBorrower func(group int) bool) bool {
 	return unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup()) == nil
 }
 
-// restoreModes undoes the changes during the last loan, such as raw mode.
+// restoreModes undoes the command's changes to the terminal's settings, such as raw mode.
 func (t *terminal) restoreModes() {
 	if t.modes != nil {
 		unix.IoctlSetTermios(t.fd, setModes, t.modes)
