@@ -19,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// closeTimeout limits the wait for a minority of the nodes at exit. A key that stays
-// on a minority expires.
+// closeTimeout limits how long exec waits at exit for the nodes that have not confirmed the
+// release. A key that stays on a minority of the nodes expires.
 const closeTimeout = 250 * time.Millisecond
 
 // execCommand implements the exec command.
@@ -51,8 +51,8 @@ func execCommand(args []string, c cli.Console) (int, error) {
 	return status.Code, nil
 }
 
-// isSilentSkip reports whether err is a routine reason not to run the command, and goes
-// unreported because cron would mail it at every tick.
+// isSilentSkip reports whether to print nothing for err, because cron would mail it at every tick.
+// That applies to a skipped tick, and to a held lock with -E 0, but not with -v or on a terminal.
 func (s execSettings) isSilentSkip(err error, stderr io.Writer) bool {
 	routine := exitStatus(err) == exitHeld && (s.heldStatus == 0 || s.isTickTaken(err))
 	return routine && !s.verbose && !isTerminal(stderr)
@@ -100,7 +100,8 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 			return errUnsuccessful
 		}
 		status, terminated, err = s.runCommand(path, lease, signals, stderr)
-		if err == nil && (terminated || status.Code != 0 || status.AskedToExit) && lease.Remaining() > 0 { // the lock reports a loss itself
+		// After the lease has ended, the library reports the loss instead of errUnsuccessful.
+		if err == nil && (terminated || status.Code != 0 || status.AskedToExit) && lease.Remaining() > 0 {
 			return errUnsuccessful
 		}
 		return err
@@ -125,7 +126,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	return status, err
 }
 
-// errUnsuccessful keeps package jobs from recording a success.
+// errUnsuccessful keeps package jobs from recording a failed or interrupted command as a success.
 var errUnsuccessful = errors.New("the command did not succeed")
 
 // runCommand runs the executable at path while lease lasts. It reports whether the command
@@ -158,8 +159,8 @@ func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-ch
 	return status, terminated, nil
 }
 
-// cancelOnSignal returns a context that the first signal cancels. The function stops
-// reading signals, and returns the one that arrived, or nil. It may be called repeatedly.
+// cancelOnSignal returns a context that the first signal cancels, and a function that stops reading
+// signals and returns the one that arrived, or nil. The function may be called repeatedly.
 func cancelOnSignal(signals <-chan os.Signal) (context.Context, func() os.Signal) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var received os.Signal

@@ -21,10 +21,10 @@ const (
 	exitNotFound      = 127
 )
 
-// A terminatedError reports that redlock terminated the command.
+// A terminatedError reports that redlock ended the command because its lease was lost or expiring.
 type terminatedError struct {
-	key   string
-	cause error // why the lock was lost; nil if only the guardian thought so
+	key   string // the KEY argument
+	cause error  // why the lock was lost; nil if the library saw no loss, as when only the guardian acted
 }
 
 func (e *terminatedError) Error() string {
@@ -36,8 +36,8 @@ func (e *terminatedError) Error() string {
 
 // A startError is a failure to find or execute the command.
 type startError struct {
-	name string
-	err  error
+	name string // the command's name, as given
+	err  error  // from looking up or starting the command
 }
 
 func (e *startError) notFound() bool {

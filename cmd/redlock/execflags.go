@@ -20,25 +20,25 @@ import (
 
 // execSettings holds the arguments of the exec command.
 type execSettings struct {
-	nodes      cli.NodeSet
-	config     redlock.Config
-	prefix     cli.Prefix    // config.KeyPrefix and its origin
-	wait       time.Duration // if zero, try once
-	atLeast    time.Duration // if zero, there is no minimum hold
-	every      time.Duration // if zero, the command is always due
-	shared     bool
-	slots      int // if zero, the key is not a semaphore
-	heldStatus int // replaces exitHeld
-	verbose    bool
-	key        string
-	command    []string
-	warnings   cli.Warnings
+	nodes      cli.NodeSet    // -nodes, with the TLS flags
+	config     redlock.Config // for the Locker
+	prefix     cli.Prefix     // config.KeyPrefix and its origin
+	wait       time.Duration  // -wait: how long to wait for the lock; if zero, try once
+	atLeast    time.Duration  // -at-least: skip the command for this long after a run starts; zero if unset
+	every      time.Duration  // -every: skip the command for this long after a success; zero if unset
+	shared     bool           // -shared: take a read lock
+	slots      int            // -slots: the size of the semaphore; zero if the key is not one
+	heldStatus int            // -E: the exit status for a held lock or a skipped tick; exitHeld by default
+	verbose    bool           // -v: report waiting, acquiring, releasing and skipping
+	key        string         // the key to lock, without the prefix
+	command    []string       // the command's name and arguments
+	warnings   cli.Warnings   // about the arguments; printed even if parsing fails
 }
 
 // minTTL leaves time to renew a lock, and to stop the command if that fails.
 const minTTL = 100 * time.Millisecond
 
-// unlimitedWait is the wait of -every without -wait.
+// unlimitedWait is the value of execSettings.wait for -every without -wait.
 const unlimitedWait time.Duration = math.MaxInt64
 
 var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: redlock exec backup -- ./backup.sh")
@@ -114,7 +114,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	return s, cmp.Or(s.nodes.CheckFailover(cfg.Strict, cfg.BestEffort), s.nodes.CheckPrefix(s.prefix))
 }
 
-// checkMode returns an error if the flags select several ways to use the key.
+// checkMode returns an error if more than one of -at-least, -every, -shared and -slots is set.
 func (s execSettings) checkMode() error {
 	var given []string
 	for name, set := range map[string]bool{"-at-least": s.atLeast > 0, "-every": s.every > 0, "-shared": s.shared, "-slots": s.slots > 0} {

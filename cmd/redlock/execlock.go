@@ -21,8 +21,8 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 //
 // It is the outermost of the retry mechanisms listed in redlock/jobs/retry.go.
 func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
-	// It takes several calls to report a wait, and to wait for an earlier tick's run, which
-	// jobs.Once does not. They all belong to one tick, even if this process is paused.
+	// Call the library repeatedly, to report the first failure and because jobs.Once does not wait for
+	// an earlier tick's run. JoinAll makes the calls count as one tick, even if this process is paused.
 	begun := clock.System{}.Now()
 	lockaccess.To(locker).Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
@@ -47,7 +47,7 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	return s.runInMode(ctx, locker.WithMaxWait(0), fn)
 }
 
-// runInMode calls fn under the lock, after waiting for as long as locker allows.
+// runInMode calls fn under the kind of lock that the flags select. It waits as long as locker allows.
 func (s execSettings) runInMode(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
 	switch {
 	case s.atLeast > 0:
@@ -62,12 +62,13 @@ func (s execSettings) runInMode(ctx context.Context, locker *redlock.Locker, fn 
 	return locker.Do(ctx, s.key, fn)
 }
 
-// mayRetry reports whether the command has not run, for a reason that is worth waiting out.
+// mayRetry reports whether to try again after err: the command has not run, and waiting may help.
 func (s execSettings) mayRetry(err error) bool {
 	return !redlock.Ran(err) && !errors.Is(err, redlock.ErrInvalid) && !errors.Is(err, jobcall.ErrUnknown) && !s.isTickTaken(err)
 }
 
-// isTickTaken reports whether err is due to -at-least or -every rather than the lock.
+// isTickTaken reports whether -at-least or -every skipped the command because of a recent run, and
+// not merely because the lock was held.
 func (s execSettings) isTickTaken(err error) bool {
 	failure, ok := errors.AsType[*redlock.AttemptError](err)
 	return ok && errors.Is(err, jobs.ErrSkipped) && failure.Key != s.key

@@ -42,10 +42,10 @@ func main() {
 	if len(args) == 0 || args[0] != "exec" {
 		os.Exit(program.Run(args, cli.NewConsole(programName)))
 	}
-	// NewConsole changes signal dispositions, which exec's command would inherit.
+	// For exec, avoid NewConsole: it changes signal dispositions, which the command would inherit.
 	logging.Disable()
-	// Dying at a message to a closed stderr would waste a tick that is already taken. Unlike an
-	// ignored signal, a caught one is not inherited.
+	// Catch SIGPIPE, or a write to a closed stderr would kill this process after it has claimed the
+	// tick, and no host would run the job. Do not ignore it, because the command would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	os.Exit(program.Run(args, cli.Console{Program: programName, Stdout: os.Stdout, Stderr: os.Stderr}))
 }

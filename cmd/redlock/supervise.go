@@ -16,8 +16,8 @@ type processGroup interface {
 	Empty() bool
 }
 
-// supervise forwards signals to g, terminates g when the lease ends, and kills g at the
-// limit. It returns the command's status once the lock may be released, and whether it
+// supervise forwards signals to g, sends it SIGTERM when the lease ends, and kills it when limit
+// runs out. It returns the command's status once the lock may be released, and whether it
 // terminated the group because of the lease.
 //
 // If the rest of the group takes long to exit, supervise calls waiting. It does so in
@@ -25,7 +25,7 @@ type processGroup interface {
 func supervise(g processGroup, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, terminated bool) {
 	var (
 		exitedAt time.Time        // when the command itself exited
-		drain    bool             // the rest of the group must exit too
+		drain    bool             // wait for the rest of the group too, not only the command
 		killed   bool             // the group has been killed
 		deadline <-chan time.Time // when to kill the group, however long the lease lasts
 		lost     = limit.lease.Context().Done()
@@ -47,8 +47,8 @@ func supervise(g processGroup, limit *timeLimit, signals <-chan os.Signal, waiti
 		}
 		select {
 		case status = <-g.Exited():
-			// A command that fails or is interrupted may leave workers behind. Only its
-			// status shows a Ctrl-C, if it had the terminal.
+			// Wait for the group after a failure, which may leave workers behind. That includes
+			// Ctrl-C: if the command had the terminal, only its status shows the interrupt.
 			exitedAt, drain = time.Now(), drain || status.Code != 0
 			deadline = time.After(ttl)
 			defer time.AfterFunc(time.Second, waiting).Stop()

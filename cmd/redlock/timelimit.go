@@ -8,24 +8,24 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// termMargin returns the Config.Notice of exec: the remaining validity at which the command
-// gets SIGTERM. Renewal starts with two thirds of the TTL left, so it has failed for a third.
+// termMargin returns the Config.Notice of exec: the remaining validity at which the command gets
+// SIGTERM. Renewal starts with two thirds of the TTL left, so it has by then failed for a third.
 func termMargin(ttl time.Duration) time.Duration { return ttl / 3 }
 
 // killMargin returns the remaining validity at which the command gets SIGKILL. It
 // allows for delays in scheduling this process.
 func killMargin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// A timeLimit tracks when a command must be killed. A lease reports no validity during its
-// notice, so the timeLimit remembers the last one. It is safe for concurrent use.
+// A timeLimit tracks when a command must be killed. Lease.Remaining is zero from termMargin before
+// the expiry, so a timeLimit remembers the last positive value. It is safe for concurrent use.
 type timeLimit struct {
-	lease *redlock.Lease
-	ttl   time.Duration
-	clock clock.Clock // the Locker's
+	lease *redlock.Lease // under which the command runs
+	ttl   time.Duration  // of the lease
+	clock clock.Clock    // the Locker's
 
-	mu       sync.Mutex // guards the fields below
-	seen     clock.Instant
-	validity time.Duration // at seen
+	mu       sync.Mutex    // guards the fields below
+	seen     clock.Instant // when validity was read
+	validity time.Duration // the lease's remaining validity at the instant seen; zero if its key is gone
 }
 
 func newTimeLimit(lease *redlock.Lease, ttl time.Duration, c clock.Clock) *timeLimit {
@@ -44,7 +44,7 @@ func (l *timeLimit) left() time.Duration {
 	}
 	elapsed := l.clock.Now().Upper(l.seen)
 	if remaining == 0 && l.validity-elapsed > termMargin(l.ttl)+l.ttl/100 {
-		l.validity = 0 // the lease ended well before its notice, so the key is gone
+		l.validity = 0 // the lease ended well before termMargin, so the key is gone: kill at once
 	}
 	return l.validity - elapsed - killMargin(l.ttl)
 }
