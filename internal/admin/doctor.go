@@ -40,9 +40,9 @@ type diagnosis struct {
 	Settings reportSettings `json:"settings"`
 	redlock.Report
 
-	// passed reports that the library's audit found only notes. The warning about one shard
+	// auditClean reports that the library's audit found only notes. The warning about one shard
 	// then leaves the exit status at 0, because scripts rely on that.
-	passed bool
+	auditClean bool
 }
 
 // parseFlags parses the arguments of the command.
@@ -112,7 +112,7 @@ func doctorExitStatus(d diagnosis, err error, interrupted bool) int {
 		return cli.ExitInterrupted
 	case err != nil || d.worst() == redlock.Problem:
 		return cli.ExitProblems
-	case d.worst() == redlock.Warning && !d.passed:
+	case d.worst() == redlock.Warning && !d.auditClean:
 		return cli.ExitWarnings
 	}
 	return cli.ExitOK
@@ -147,7 +147,7 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 		return d, err
 	}
 	d = diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}
-	d.passed = d.worst() == "" || d.worst() == redlock.Note
+	d.auditClean = d.worst() == "" || d.worst() == redlock.Note
 	addOneShardWarnings(&d.Report, s.prefix())
 	return d, nil
 }
