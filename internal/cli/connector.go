@@ -22,28 +22,28 @@ import (
 type Connector struct {
 	Certificates redisaddr.Certificates // for the nodes with TLS
 
-	contacts sync.Map // node URL to *redisaddr.Contact
+	replyHistories sync.Map // node URL to *redisaddr.Contact
 }
 
-func (c *Connector) contact(nodeURL string) *redisaddr.Contact {
-	contact, _ := c.contacts.LoadOrStore(nodeURL, new(redisaddr.Contact))
-	return contact.(*redisaddr.Contact)
+func (c *Connector) replyHistory(nodeURL string) *redisaddr.Contact {
+	history, _ := c.replyHistories.LoadOrStore(nodeURL, new(redisaddr.Contact))
+	return history.(*redisaddr.Contact)
 }
 
 // Explain adds advice about TLS to err, an error from the server of a node that opts
 // describes. It returns nil if err is nil.
 func (c *Connector) Explain(err error, nodeURL string, opts *redis.Options) error {
-	contact, advice := c.contact(nodeURL), TLSAdvice(err)
+	history, advice := c.replyHistory(nodeURL), TLSAdvice(err)
 	// With TLS 1.3, a server rejects a client after the handshake, and a failed write
 	// hides the alert.
 	call, ok := errors.AsType[*os.SyscallError](err)
-	if ok && call.Syscall == "write" && opts.TLSConfig != nil && !contact.Answered(opts.Addr) {
+	if ok && call.Syscall == "write" && opts.TLSConfig != nil && !history.Answered(opts.Addr) {
 		advice = clientCertificateHint
 	}
 	if advice != "" {
 		return fmt.Errorf("%w (%s)", err, advice)
 	}
-	return contact.ExplainTLS(err, opts)
+	return history.ExplainTLS(err, opts)
 }
 
 // defaultDialTimeout is go-redis' default for DialTimeout.

@@ -60,7 +60,7 @@ func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*red
 	if err != nil {
 		return nil, err
 	}
-	answered := onConnect(c.contact(nodeURL).RecordMaster)
+	answered := onConnect(c.replyHistory(nodeURL).RecordMaster)
 	switch {
 	case a.Sentinel != nil:
 		o := a.Sentinel
@@ -120,7 +120,7 @@ func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Optio
 	defer cancel()
 	opts.Dialer = memberDialer(opts)
 	for _, addr := range addrs {
-		opts.Addr, opts.OnConnect = addr, onConnect(func() { c.contact(nodeURL).RecordAnswer(addr) })
+		opts.Addr, opts.OnConnect = addr, onConnect(func() { c.replyHistory(nodeURL).RecordAnswer(addr) })
 		client := NewClient(&opts)
 		defer client.Close() // interrupts ask
 		asking.Go(func() {
