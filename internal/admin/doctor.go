@@ -146,7 +146,7 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 	if err != nil {
 		return d, err
 	}
-	d = diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}
+	d = diagnosis{Checked: time.Now(), Settings: s.forReport(), Report: *r}
 	d.auditClean = d.worst() == "" || d.worst() == redlock.Note
 	addOneShardWarnings(&d.Report, s.prefix())
 	return d, nil
@@ -179,8 +179,8 @@ func (s doctorSettings) auditAsNewClient(ctx context.Context, urls []string) (*r
 	return redlock.Audit(ctx, nodes, s.config())
 }
 
-func (s doctorSettings) reported() reportSettings {
-	r := s.clientSettings.reported(s.nodes.Kind)
+func (s doctorSettings) forReport() reportSettings {
+	r := s.clientSettings.forReport(s.nodes.Kind)
 	r.TTLMS = cli.Millis(s.leaseTTL())
 	return r
 }

@@ -35,7 +35,7 @@ func sampleDiagnosis() diagnosis {
 		Software: json.RawMessage(`{"redlock_bench": "v0.1.0", "quorumlock": "v0.1.0", "go_redis": "v9.23.0"}`),
 		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{Config: redlock.Config{
 			MaxTTL: 30 * time.Second, NodeTimeout: 20 * time.Millisecond, KeyPrefix: "lock:", Fenced: true, DurableNodes: true,
-		}}}.reported(),
+		}}}.forReport(),
 		Report: redlock.Report{
 			Voters: 2, Quorum: 4,
 			Nodes: []redlock.NodeReport{

@@ -120,7 +120,7 @@ func (s initSettings) runBestEffort(c cli.Console) int {
 	return cli.Run(s.json, c, func(_ context.Context, text io.Writer) (bestEffortInit, error) {
 		fmt.Fprintln(text, "nothing was written: clients with -best-effort have no marker and no quarantine")
 		fmt.Fprintf(text, "The nodes were not contacted; \"%s doctor -best-effort\" checks them.\n", c.Program)
-		return bestEffortInit{time.Now(), s.reported(s.nodes.Kind), []initNode{}}, nil
+		return bestEffortInit{time.Now(), s.forReport(s.nodes.Kind), []initNode{}}, nil
 	}, func(_ bestEffortInit, err error, interrupted bool) int {
 		return initResult{}.status(err, interrupted)
 	})
@@ -169,7 +169,7 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 		return initResult{Warnings: warnings}, err
 	}
 	r = initResult{
-		Checked: time.Now(), Settings: s.reported(s.nodes.Kind),
+		Checked: time.Now(), Settings: s.forReport(s.nodes.Kind),
 		Voters: after.Voters, Quorum: after.Quorum, QuorumMayVote: after.QuorumMayVote, QuorumInS: secondsUntilQuorum(*after),
 		Warnings: warnings,
 	}

@@ -117,7 +117,7 @@ func TestInitPassesAndReportsAllowUnidentified(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := initResult{Settings: s.reported(s.nodes.Kind)}
+	r := initResult{Settings: s.forReport(s.nodes.Kind)}
 	if !s.config().AllowUnidentified || !strings.Contains(r.text(), "unidentified nodes allowed") {
 		t.Errorf("got configuration %+v and report\n%s", s.config(), r.text())
 	}

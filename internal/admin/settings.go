@@ -62,8 +62,8 @@ type reportSettings struct {
 	prefixFromEnv bool
 }
 
-// reported returns the settings for a report on the given kind of nodes.
-func (s clientSettings) reported(kind string) reportSettings {
+// forReport returns the settings for a report on the given kind of nodes.
+func (s clientSettings) forReport(kind string) reportSettings {
 	return reportSettings{
 		Nodes: kind, MaxTTLMS: cli.Millis(s.MaxTTL), NodeTimeoutMS: cli.Millis(s.NodeTimeout),
 		Prefix: s.KeyPrefix, Fenced: s.Fenced, Durable: s.DurableNodes, Strict: s.Strict, Fair: s.Fair, AllowUnidentified: s.AllowUnidentified,
