@@ -24,11 +24,11 @@ import (
 // A lockList lists the locks found on a set of nodes. Its JSON field names are
 // stable; new fields may be added.
 type lockList struct {
-	Asked  time.Time   `json:"asked"`
-	Nodes  []askedNode `json:"nodes"`
-	Quorum int         `json:"quorum"`
-	Locks  []foundLock `json:"locks"`
-	Jobs   []foundJob  `json:"jobs,omitempty"`
+	Asked  time.Time     `json:"asked"`
+	Nodes  []queriedNode `json:"nodes"`
+	Quorum int           `json:"quorum"`
+	Locks  []foundLock   `json:"locks"`
+	Jobs   []foundJob    `json:"jobs,omitempty"`
 
 	OtherKeys int      `json:"other_keys,omitempty"`   // keys omitted from Locks, counted on the node with the most
 	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
@@ -37,7 +37,7 @@ type lockList struct {
 	hasTags      bool // some keys are those of shards, but were not read as such
 }
 
-type askedNode struct {
+type queriedNode struct {
 	Node  string `json:"node"`
 	Error string `json:"error,omitempty"`
 }
@@ -128,7 +128,7 @@ func (s lockSettings) findMatches(ctx context.Context) lockList {
 // find reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
 func find(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
-	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.all)), Quorum: quorum.Majority(len(set.all)), Locks: []foundLock{}}
+	l := lockList{Asked: time.Now(), Nodes: make([]queriedNode, len(set.all)), Quorum: quorum.Majority(len(set.all)), Locks: []foundLock{}}
 	type lockID struct {
 		key  string
 		kind keyKind
