@@ -140,7 +140,7 @@ func (l lockList) chooseLease() (foundLock, error) {
 // to delete it. errs holds the result of the deletion on each node.
 func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	for i, err := range errs {
-		if _, had := lease.left[i]; err != nil && (had || l.Nodes[i].Error != "") {
+		if _, had := lease.ttlByNode[i]; err != nil && (had || l.Nodes[i].Error != "") {
 			missed++
 		}
 	}

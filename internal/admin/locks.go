@@ -57,11 +57,11 @@ type foundLock struct {
 	Readers []foundReader `json:"readers,omitempty"`
 	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
 
-	kind    keyKind
-	tagAt   int                   // length of the holder's key prefix, if a shard has the key
-	token   string                // set for keyLease and keyForeign
-	left    map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
-	readers readerSet
+	kind      keyKind
+	tagAt     int                   // length of the holder's key prefix, if a shard has the key
+	token     string                // set for keyLease and keyForeign
+	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
+	readers   readerSet
 }
 
 // A tally summarizes the nodes' copies of a value.
@@ -171,7 +171,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 				if found[id] == nil {
 					found[id] = newFoundLock(k)
 				}
-				found[id].left[i] = k.ttl
+				found[id].ttlByNode[i] = k.ttl
 				found[id].tagAt = max(found[id].tagAt, strings.Index(k.stored, k.shard.Tag))
 				if id.kind == keyReaders {
 					found[id].readers.add(i, k)
@@ -201,7 +201,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 }
 
 func newFoundLock(k storedKey) *foundLock {
-	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), kind: k.kind(), left: map[int]time.Duration{}}
+	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), kind: k.kind(), ttlByNode: map[int]time.Duration{}}
 	switch f.kind {
 	case keyLease, keyForeign:
 		f.token, f.Foreign = k.value, f.kind == keyForeign
@@ -236,7 +236,7 @@ func (l *lockList) hideSpareReservations() {
 
 // addLock counts the votes of f and appends it to the list.
 func (l *lockList) addLock(f foundLock) {
-	f.tally = l.count(f.left)
+	f.tally = l.count(f.ttlByNode)
 	switch f.kind {
 	case keyReaders:
 		f.Readers, f.tally = l.countReaders(f.readers)
@@ -247,15 +247,15 @@ func (l *lockList) addLock(f foundLock) {
 }
 
 // count returns the tally of a value, given its TTL on each node that has it.
-func (l lockList) count(left map[int]time.Duration) tally {
-	ttls := slices.Collect(maps.Values(left))
+func (l lockList) count(ttlByNode map[int]time.Duration) tally {
+	ttls := slices.Collect(maps.Values(ttlByNode))
 	t := tally{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
 	if ttl := expiry.OfQuorum(ttls, l.Quorum); ttl != noTTL {
 		t.LeftMS = cli.Millis(ttl)
 	}
 	possible := 0
 	for i, n := range l.Nodes {
-		if _, ok := left[i]; ok || n.Error != "" {
+		if _, ok := ttlByNode[i]; ok || n.Error != "" {
 			possible++
 		}
 	}

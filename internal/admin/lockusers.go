@@ -53,8 +53,8 @@ func (s readerSet) add(node int, k storedKey) {
 // That is the tally of one reader, because readers on different nodes do not add up to
 // a majority.
 func (l lockList) countReaders(s readerSet) (readers []foundReader, lock tally) {
-	for token, left := range s {
-		r := foundReader{tally: l.count(left), token: token}
+	for token, ttlByNode := range s {
+		r := foundReader{tally: l.count(ttlByNode), token: token}
 		r.Holder, r.Name = describeToken(token)
 		readers = append(readers, r)
 		lock.Votes = max(lock.Votes, r.Votes)
