@@ -58,7 +58,7 @@ type foundLock struct {
 	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
 
 	kind      keyKind
-	tagAt     int                   // length of the holder's key prefix, if a shard has the key
+	prefixLen int                   // length of the holder's key prefix, if a shard has the key
 	token     string                // set for keyLease and keyForeign
 	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
 	readers   readerSet
@@ -172,7 +172,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 					found[id] = newFoundLock(k)
 				}
 				found[id].ttlByNode[i] = k.ttl
-				found[id].tagAt = max(found[id].tagAt, strings.Index(k.stored, k.shard.Tag))
+				found[id].prefixLen = max(found[id].prefixLen, strings.Index(k.stored, k.shard.Tag))
 				if id.kind == keyReaders {
 					found[id].readers.add(i, k)
 				}

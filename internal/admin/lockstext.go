@@ -52,9 +52,9 @@ func (l lockList) writeShardAdvice(out io.Writer) {
 	}
 	var previous foundLock
 	for _, f := range l.Locks {
-		if f.Held && previous.Held && f.Key == previous.Key && f.tagAt != previous.tagAt {
+		if f.Held && previous.Held && f.Key == previous.Key && f.prefixLen != previous.prefixLen {
 			fmt.Fprintf(out, "%s has two holders, with the prefixes %q and %q: on shards, all clients must use the same one\n",
-				f.QuotedKey, f.Key[:previous.tagAt], f.Key[:f.tagAt])
+				f.QuotedKey, f.Key[:previous.prefixLen], f.Key[:f.prefixLen])
 		}
 		previous = f
 	}
