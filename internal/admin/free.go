@@ -176,7 +176,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errFairKey
 	}
 	fmt.Fprint(text, l.text())
-	if l.hasTags && len(l.Similar) == 0 {
+	if l.hasShardTags && len(l.Similar) == 0 {
 		return errShardKey
 	}
 	if len(l.Jobs) > 0 {

@@ -34,7 +34,7 @@ type lockList struct {
 	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
 
 	searchFailed bool // Similar is incomplete
-	hasTags      bool // some keys are those of shards, but were not read as such
+	hasShardTags bool // some keys are those of shards, but were not read as such
 }
 
 type queriedNode struct {
@@ -138,7 +138,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 	queues := map[string]waiterSet{}         // by lock
 	records := map[string]jobrecord.Copies{} // by their own key
 	others := make([]int, len(set.all))
-	var mu sync.Mutex // guards found, queues, records and l.hasTags
+	var mu sync.Mutex // guards found, queues, records and l.hasShardTags
 	errs := cli.FanOut(len(set.all), func(i int) error {
 		l.Nodes[i].Node = set.all[i].String()
 		visit := func(k storedKey) {
@@ -149,7 +149,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 			mu.Lock()
 			defer mu.Unlock()
 			if _, tagged := keyname.RemoveAnyTag(k.key); tagged && !k.shard.IsShard() {
-				l.hasTags = true
+				l.hasShardTags = true
 			}
 			switch {
 			case id.kind == keyFlag, id.kind == keyCounter && !all:
@@ -289,7 +289,7 @@ func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []
 	for _, j := range similar.Jobs {
 		suggest(j.QuotedKey)
 	}
-	l.searchFailed, l.hasTags = similar.lacksQuorum(), similar.hasTags
+	l.searchFailed, l.hasShardTags = similar.lacksQuorum(), similar.hasShardTags
 }
 
 // suffixPatterns returns SCAN patterns that match the key arg under any prefix.

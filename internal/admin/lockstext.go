@@ -47,7 +47,7 @@ func (l lockList) text() string {
 
 // writeShardAdvice points out two mistakes that make one lock look like several.
 func (l lockList) writeShardAdvice(out io.Writer) {
-	if l.hasTags {
+	if l.hasShardTags {
 		fmt.Fprintln(out, "some clients lock on three shards: add shards=3 to the Cluster's URL")
 	}
 	var previous foundLock
