@@ -110,7 +110,7 @@ func (s lockSettings) findMatches(ctx context.Context) lockList {
 	read := func(glob string) lockList {
 		keys := matchingLocks(prefix, glob)
 		if keyname.HasHashTag(prefix) {
-			keys.route = prefix
+			keys.routeKey = prefix
 		}
 		return find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(glob, "*?["))
 	}
@@ -178,7 +178,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 				}
 			}
 		}
-		return set.onMasters(ctx, i, keys.route, func(c server) error { return keys.read(ctx, c, visit) })
+		return set.onMasters(ctx, i, keys.routeKey, func(c server) error { return keys.read(ctx, c, visit) })
 	})
 	for i, err := range errs {
 		if err != nil {

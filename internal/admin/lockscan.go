@@ -33,7 +33,7 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 	defer cancel()
 	keys := matchingLocks(n.prefix, "*")
 	if keyname.HasHashTag(n.prefix) {
-		keys.route = n.prefix
+		keys.routeKey = n.prefix
 	}
 	holds, jobs := map[string]*seenLock{}, map[string]bool{} // by job
 	var mu sync.Mutex                                        // guards lock, holds and jobs
@@ -55,7 +55,7 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 				cancel()
 			}
 		}
-		err := n.onMasters(ctx, i, keys.route, func(c server) error { return keys.read(ctx, c, visit) })
+		err := n.onMasters(ctx, i, keys.routeKey, func(c server) error { return keys.read(ctx, c, visit) })
 		if isConnectionError(err) && !time.Now().Before(deadline) {
 			return fmt.Errorf("the scan did not finish within %v", timeout)
 		}

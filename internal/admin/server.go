@@ -34,9 +34,9 @@ type server struct {
 
 // onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i,
 // and returns the first error. Canceling ctx interrupts do.
-func (n directNodes) onMasters(ctx context.Context, i int, route string, do func(server) error) error {
+func (n directNodes) onMasters(ctx context.Context, i int, routeKey string, do func(server) error) error {
 	node := n.all[i]
-	masters, err := n.connector.FindMasters(ctx, node, route)
+	masters, err := n.connector.FindMasters(ctx, node, routeKey)
 	for _, opts := range masters {
 		c := cli.NewClient(opts)
 		// go-redis obeys a context's deadline during a read, but not its cancellation.
