@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A skip is a quarantine that redlock.InitUnused would end or prevent.
-type skip struct {
+// A skippedQuarantine is a quarantine that redlock.InitUnused would end or prevent.
+type skippedQuarantine struct {
 	redlock.NodeReport
 	outdated bool // the node's marker predates a restart or failover
 }
@@ -49,7 +49,7 @@ func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, bef
 }
 
 // findSkips returns the quarantines that redlock.InitUnused would skip.
-func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direct directNodes, r *redlock.Report) (skips []skip, err error) {
+func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direct directNodes, r *redlock.Report) (skips []skippedQuarantine, err error) {
 	if slices.ContainsFunc(r.Nodes, func(n redlock.NodeReport) bool { return n.QuarantineCause == node.CauseClockJump }) {
 		// No marker ends a quarantine that is due to this machine's clock, but it may hide
 		// one that the marker records. Ask what a client with a later clock would find.
@@ -75,7 +75,7 @@ func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direc
 	})
 	for i, n := range r.Nodes {
 		if n.QuarantinedS > 0 || missing[i] {
-			skips = append(skips, skip{n, n.NeedsMarker && present[i]})
+			skips = append(skips, skippedQuarantine{n, n.NeedsMarker && present[i]})
 		}
 	}
 	return skips, nil
@@ -89,7 +89,7 @@ func (n directNodes) readMarker(ctx context.Context, i int) error {
 }
 
 // refuseSkips returns the error for skips that are unsafe because the named node has lock.
-func refuseSkips(skips []skip, lock, node string) error {
+func refuseSkips(skips []skippedQuarantine, lock, node string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "nothing was written: the prefix is in use, since %s has the lock %s. "+
 		"These nodes may have lost locks that are still held, so skipping their quarantine could give a lock two holders:", node, lock)
@@ -105,7 +105,7 @@ func refuseSkips(skips []skip, lock, node string) error {
 
 // warnOfSkips returns the warnings for skips that were carried out. A missing marker gets
 // none, because that is what a first use looks like.
-func warnOfSkips(skips []skip) (warnings []string) {
+func warnOfSkips(skips []skippedQuarantine) (warnings []string) {
 	var ended, replaced []string
 	for _, n := range skips {
 		if n.outdated {
