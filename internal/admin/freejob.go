@@ -47,7 +47,7 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 		err := errors.Join(cli.FanOut(len(l.Nodes), func(i int) error {
 			err := s.nodes.onMasters(ctx, i, job.Key, func(c server) (deleteErr error) {
 				readErr := jobKeys(job.Key).read(ctx, c, func(k storedKey) {
-					if l.lists(k) {
+					if l.containsCopy(k) {
 						found[i] = true
 						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIf, []string{k.stored}, k.value).Err())
 					}
@@ -70,8 +70,8 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 	return errRecordRemains
 }
 
-// lists reports whether k is a copy of a lease in l, or of a record of its first job.
-func (l lockList) lists(k storedKey) bool {
+// containsCopy reports whether k is a copy of a lease in l, or of a record of its first job.
+func (l lockList) containsCopy(k storedKey) bool {
 	id := k.record().ID
 	for _, r := range []*foundRecord{l.Jobs[0].Start, l.Jobs[0].Success} {
 		if r != nil && id != "" && slices.ContainsFunc(r.copies, func(c jobrecord.Record) bool { return c.ID == id }) {
