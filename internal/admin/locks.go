@@ -236,7 +236,7 @@ func (l *lockList) hideSpareReservations() {
 
 // addLock counts the votes of f and appends it to the list.
 func (l *lockList) addLock(f foundLock) {
-	f.tally = l.count(f.ttlByNode)
+	f.tally = l.tallyCopies(f.ttlByNode)
 	switch f.kind {
 	case keyReaders:
 		f.Readers, f.tally = l.countReaders(f.readers)
@@ -246,8 +246,8 @@ func (l *lockList) addLock(f foundLock) {
 	l.Locks = append(l.Locks, f)
 }
 
-// count returns the tally of a value, given its TTL on each node that has it.
-func (l lockList) count(ttlByNode map[int]time.Duration) tally {
+// tallyCopies returns the tally of a value, given its TTL on each node that has it.
+func (l lockList) tallyCopies(ttlByNode map[int]time.Duration) tally {
 	ttls := slices.Collect(maps.Values(ttlByNode))
 	t := tally{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
 	if ttl := expiry.OfQuorum(ttls, l.Quorum); ttl != noTTL {

@@ -54,7 +54,7 @@ func (s readerSet) add(node int, k storedKey) {
 // a majority.
 func (l lockList) countReaders(s readerSet) (readers []foundReader, lock tally) {
 	for token, ttlByNode := range s {
-		r := foundReader{tally: l.count(ttlByNode), token: token}
+		r := foundReader{tally: l.tallyCopies(ttlByNode), token: token}
 		r.Holder, r.Name = describeToken(token)
 		readers = append(readers, r)
 		lock.Votes = max(lock.Votes, r.Votes)
