@@ -102,7 +102,7 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	for _, key := range s.fullKeys() {
 		// Try the next candidate even after an error: an ACL may deny the name
 		// with its quotes but allow the unquoted name.
-		l = find(ctx, s.nodes, namedKeys(key), true)
+		l = findLocks(ctx, s.nodes, namedKeys(key), true)
 		if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
 			return job
 		}

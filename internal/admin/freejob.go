@@ -23,10 +23,10 @@ func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (
 		return job
 	}
 	if len(locks.Locks) == 0 {
-		job = find(ctx, s.nodes, jobKeys(cmp.Or(keyname.RecordOwner(key), key)), false)
+		job = findLocks(ctx, s.nodes, jobKeys(cmp.Or(keyname.RecordOwner(key), key)), false)
 	}
 	if owner, ok := strings.CutSuffix(key, keyname.JobHold); ok && len(job.Jobs) == 0 {
-		job = find(ctx, s.nodes, jobKeys(owner), false)
+		job = findLocks(ctx, s.nodes, jobKeys(owner), false)
 	}
 	return job
 }

@@ -112,7 +112,7 @@ func (s lockSettings) findMatches(ctx context.Context) lockList {
 		if keyname.HasHashTag(prefix) {
 			keys.routeKey = prefix
 		}
-		return find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(glob, "*?["))
+		return findLocks(ctx, s.nodes, keys, s.all || !strings.ContainsAny(glob, "*?["))
 	}
 	l := read(s.match)
 	// Keys are printed with their prefix, so the pattern may already have it.
@@ -125,9 +125,9 @@ func (s lockSettings) findMatches(ctx context.Context) lockList {
 	return l
 }
 
-// find reads keys from all nodes concurrently and groups them by holder. Unless
+// findLocks reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
-func find(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
+func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
 	l := lockList{Asked: time.Now(), Nodes: make([]queriedNode, len(set.all)), Quorum: quorum.Majority(len(set.all)), Locks: []foundLock{}}
 	type lockID struct {
 		key  string
@@ -274,9 +274,9 @@ func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []
 		patterns = append(patterns, keyname.RecordPattern(pattern))
 	}
 	keys := matchingKeys(patterns...)
-	similar := find(ctx, set, keys, false)
+	similar := findLocks(ctx, set, keys, false)
 	if len(similar.Locks)+len(similar.Jobs) == 0 && similar.OtherKeys > 0 {
-		similar = find(ctx, set, keys, true)
+		similar = findLocks(ctx, set, keys, true)
 	}
 	suggest := func(quotedKey string) {
 		if len(l.Similar) < maxSimilar && !slices.Contains(l.Similar, quotedKey) {
@@ -332,7 +332,7 @@ func NeverExpires(ctx context.Context, locker *redlock.Locker, set cli.NodeSet, 
 		v := seen.Votes[i]
 		lasts := v.Vote == quorum.Granted && v.Remaining == 0
 		if isWrongType(v.Err) { // an inspection has no TTL for such a key, as for Redisson's lock
-			found := find(ctx, directNodes{nodes.all[i : i+1], prefix, nodes.connector}, namedKeys(prefix+key), true).Locks
+			found := findLocks(ctx, directNodes{nodes.all[i : i+1], prefix, nodes.connector}, namedKeys(prefix+key), true).Locks
 			lasts = len(found) > 0 && found[0].LeftMS < 0
 		}
 		if lasts {
