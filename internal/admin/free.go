@@ -193,7 +193,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return err
 	}
 	if !s.yes {
-		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.who())
+		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.holderText())
 		if !readConfirmation(ctx, stdin) {
 			return errNotFreed
 		}

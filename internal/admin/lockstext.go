@@ -89,11 +89,11 @@ func (l lockList) writeRows(w io.Writer, f foundLock) {
 	}
 	switch f.kind {
 	case keyQueue:
-		fmt.Fprintf(w, "%s\t%s\t%s\t%[3]s\n", f.QuotedKey, f.who(), cli.NoValue)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%[3]s\n", f.QuotedKey, f.holderText(), cli.NoValue)
 	case keyReserved:
-		row(f.QuotedKey, f.who(), f.remaining(), f.Votes, "")
+		row(f.QuotedKey, f.holderText(), f.remaining(), f.Votes, "")
 	default:
-		row(f.QuotedKey, f.who(), f.remaining(), f.Votes, f.remark())
+		row(f.QuotedKey, f.holderText(), f.remaining(), f.Votes, f.remark())
 	}
 	for _, r := range f.Readers {
 		row("", "  reader "+describeHolder(r.Name, r.Holder), r.remaining(), r.Votes, r.remark())
@@ -110,8 +110,8 @@ func (l lockList) writeRows(w io.Writer, f foundLock) {
 	}
 }
 
-// who describes the holder.
-func (f foundLock) who() string {
+// holderText describes the holder.
+func (f foundLock) holderText() string {
 	switch {
 	case f.kind == keyForeign:
 		return fmt.Sprintf("another library (%s)", f.Holder)
