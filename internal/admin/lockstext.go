@@ -91,12 +91,12 @@ func (l lockList) writeRows(w io.Writer, f foundLock) {
 	case keyQueue:
 		fmt.Fprintf(w, "%s\t%s\t%s\t%[3]s\n", f.QuotedKey, f.holderText(), cli.NoValue)
 	case keyReserved:
-		row(f.QuotedKey, f.holderText(), f.remaining(), f.Votes, "")
+		row(f.QuotedKey, f.holderText(), f.ttlText(), f.Votes, "")
 	default:
-		row(f.QuotedKey, f.holderText(), f.remaining(), f.Votes, f.remark())
+		row(f.QuotedKey, f.holderText(), f.ttlText(), f.Votes, f.remark())
 	}
 	for _, r := range f.Readers {
-		row("", "  reader "+describeHolder(r.Name, r.Holder), r.remaining(), r.Votes, r.remark())
+		row("", "  reader "+describeHolder(r.Name, r.Holder), r.ttlText(), r.Votes, r.remark())
 	}
 	for i, waiter := range f.Waiters {
 		who := fmt.Sprintf("  waiter %d, to write", i+1)
@@ -145,7 +145,7 @@ func (t tally) remark() string {
 	return ""
 }
 
-func (t tally) remaining() string {
+func (t tally) ttlText() string {
 	if t.LeftMS < 0 {
 		return "no TTL"
 	}
