@@ -189,7 +189,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 	for _, f := range found {
 		l.addLock(*f)
 	}
-	l.hideSpareReservations()
+	l.hideReservationsIfHeld()
 	slices.SortFunc(l.Locks, func(a, b foundLock) int {
 		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder), int(a.kind-b.kind))
 	})
@@ -224,9 +224,9 @@ func describeToken(token string) (digest, name string) {
 	return redlock.Token(token).Digest(), name
 }
 
-// hideSpareReservations removes the reservations of held keys. They are on nodes that
+// hideReservationsIfHeld removes the reservations of held keys. They are on nodes that
 // the holder did not win, and do not mean that the lock is free.
-func (l *lockList) hideSpareReservations() {
+func (l *lockList) hideReservationsIfHeld() {
 	held := make(map[string]bool)
 	for _, f := range l.Locks {
 		held[f.Key] = held[f.Key] || f.Held
