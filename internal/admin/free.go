@@ -19,9 +19,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
-// deleteIf is a script that deletes a key if the key still holds the given
+// deleteIfEqual is a script that deletes a key if the key still holds the given
 // token and has a TTL.
-const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
+const deleteIfEqual = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
 
 //go:embed freereaders.lua
 var freeReaders string
@@ -266,7 +266,7 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 // if the key had any, and 0 otherwise.
 func (f foundLock) release(ctx context.Context, c *redis.Client, stored string) *redis.Cmd {
 	if f.kind != keyReaders {
-		return c.Eval(ctx, deleteIf, []string{stored}, f.token)
+		return c.Eval(ctx, deleteIfEqual, []string{stored}, f.token)
 	}
 	args := []any{roster.ReadersHeader}
 	for _, r := range f.Readers {

@@ -49,7 +49,7 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 				readErr := jobKeys(job.Key).read(ctx, c, func(k storedKey) {
 					if l.containsCopy(k) {
 						found[i] = true
-						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIf, []string{k.stored}, k.value).Err())
+						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIfEqual, []string{k.stored}, k.value).Err())
 					}
 				})
 				return errors.Join(readErr, deleteErr)
