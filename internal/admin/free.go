@@ -26,12 +26,12 @@ const deleteIfEqual = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.ca
 //go:embed freereaders.lua
 var freeReaders string
 
-const risk = `The holder may still be running. It notices the loss only when it renews the lock, after
+const runningHolderWarning = `The holder may still be running. It notices the loss only when it renews the lock, after
 a third of the TTL, or releases it; until then two processes may do the same work. If
 possible, stop the holder and let the lock expire instead.
 `
 
-const missedNodes = `Some nodes could not be freed. The holder may keep the lock if it reaches those nodes but
+const missedNodesWarning = `Some nodes could not be freed. The holder may keep the lock if it reaches those nodes but
 not all others, so check that it has stopped.
 `
 
@@ -193,7 +193,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return err
 	}
 	if !s.yes {
-		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.holderText())
+		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", runningHolderWarning, lock.QuotedKey, lock.holderText())
 		if !readConfirmation(ctx, stdin) {
 			return errNotFreed
 		}
@@ -212,7 +212,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	case l.mayBeRestored(lock, freed, errs):
 		return errors.Join(errRestorable, err)
 	case l.countMissed(lock, errs) > 0:
-		fmt.Fprint(text, missedNodes)
+		fmt.Fprint(text, missedNodesWarning)
 	}
 	return nil
 }
