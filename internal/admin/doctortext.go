@@ -21,7 +21,7 @@ func (d diagnosis) text(title string) string {
 	d.writeNodes(&b)
 	d.writeShards(&b)
 	d.writeReplication(&b)
-	for _, a := range d.advice() {
+	for _, a := range d.groupFindings() {
 		fmt.Fprintf(&b, "\n%ss:\n", a.Severity)
 		for _, text := range a.Texts {
 			fmt.Fprintf(&b, "  %s\n", cli.Indent(text))
@@ -156,20 +156,20 @@ func uptime(s int64) string {
 	return (time.Duration(s) * time.Second).String()
 }
 
-// advice holds the text of all findings of one severity.
-type advice struct {
+// A findingGroup holds the text of all findings of one severity.
+type findingGroup struct {
 	Severity redlock.Severity
 	Texts    []string
 }
 
-// advice returns the findings grouped by severity, worst first. Identical findings on
+// groupFindings returns the findings grouped by severity, worst first. Identical findings on
 // several nodes are merged.
-func (d diagnosis) advice() (all []advice) {
+func (d diagnosis) groupFindings() (all []findingGroup) {
 	about := make(map[string][]string) // nodes, by text
 	for _, f := range d.Findings {
 		about[f.Text] = append(about[f.Text], f.Node)
 		if len(all) == 0 || all[len(all)-1].Severity != f.Severity {
-			all = append(all, advice{Severity: f.Severity})
+			all = append(all, findingGroup{Severity: f.Severity})
 		}
 		if a := &all[len(all)-1]; len(about[f.Text]) == 1 {
 			a.Texts = append(a.Texts, f.Text)
