@@ -143,11 +143,11 @@ func TestDoctorExitStatus(t *testing.T) {
 	}
 }
 
-func TestUptimeUsesTwoUnits(t *testing.T) {
+func TestFormatUptimeUsesTwoUnits(t *testing.T) {
 	for s, want := range map[int64]string{
 		-3: "-3s", 0: "0s", 59: "59s", 60: "1m0s", 3599: "59m59s", 3600: "1h0m", 86399: "23h59m", 86400: "1d0h", 1_000_000: "11d13h",
 	} {
-		if got := uptime(s); got != want {
+		if got := formatUptime(s); got != want {
 			t.Errorf("%d: %q, want %q", s, got, want)
 		}
 	}

@@ -73,7 +73,7 @@ func nodeRow(n redlock.NodeReport) []string {
 		}
 	}
 	if f.RedisVersion != "" && !slices.Contains(f.Unreported, "uptime_in_seconds") {
-		up = uptime(f.UptimeS)
+		up = formatUptime(f.UptimeS)
 	}
 	if f.MaxMemory == 0 && f.MaxMemoryPolicy != "" && !slices.Contains(f.Unreported, "maxmemory") {
 		memory = "no limit"
@@ -145,8 +145,8 @@ func secondsUntilQuorum(r redlock.Report) float64 {
 // wholeSeconds converts s seconds to a Duration, rounding up to a whole second.
 func wholeSeconds(s float64) time.Duration { return time.Duration(math.Ceil(s)) * time.Second }
 
-// uptime formats s seconds using the two largest units, as in "11d13h".
-func uptime(s int64) string {
+// formatUptime formats s seconds using the two largest units, as in "11d13h".
+func formatUptime(s int64) string {
 	switch {
 	case s >= 86400:
 		return fmt.Sprintf("%dd%dh", s/86400, s/3600%24)
