@@ -122,14 +122,14 @@ func WriteJSON(w io.Writer, object any) error {
 // LineWidth is the column at which text is wrapped.
 const LineWidth = 100
 
-// narrow is the narrow no-break space used as a thousands separator.
-const narrow = "\u202f"
+// narrowSpace is the narrow no-break space used as a thousands separator.
+const narrowSpace = "\u202f"
 
 // Printable replaces unprintable characters with '?', so that untrusted text cannot
 // control the terminal.
 func Printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if string(r) != narrow && !unicode.IsPrint(r) {
+		if string(r) != narrowSpace && !unicode.IsPrint(r) {
 			return '?'
 		}
 		return r

@@ -30,8 +30,8 @@ func TestWrapWriterLimitsLineWidth(t *testing.T) {
 func TestWrapWriterKeepsRowsAndReplacesControlCharacters(t *testing.T) {
 	var b strings.Builder
 	row := strings.Repeat("k", 90) + "  orders-1  3 of 3\n"
-	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrow+"600 s, \x1b[2J\r\u202e\n")
-	if want := row + "clock +3" + narrow + "600 s, ?[2J??\n"; b.String() != want {
+	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrowSpace+"600 s, \x1b[2J\r\u202e\n")
+	if want := row + "clock +3" + narrowSpace + "600 s, ?[2J??\n"; b.String() != want {
 		t.Errorf("%q, want %q", b.String(), want)
 	}
 }

@@ -72,7 +72,7 @@ func FormatNumber(n float64) string {
 	}
 	whole := fmt.Sprintf("%.0f", n)
 	for at := len(whole) - 3; at > 0; at -= 3 {
-		whole = whole[:at] + narrow + whole[at:]
+		whole = whole[:at] + narrowSpace + whole[at:]
 	}
 	return whole
 }
