@@ -38,23 +38,23 @@ func NewConsole(program string) Console {
 	// signal, because a second signal would make the program exit without
 	// cleaning up.
 	signal.Ignore(syscall.SIGPIPE)
-	unread := make(chan os.Signal, 1)
-	go func() { signals <- <-unread }()
-	return Console{program, pipeWriter{os.Stdout, unread}, pipeWriter{os.Stderr, unread}, signals}
+	brokenPipe := make(chan os.Signal, 1)
+	go func() { signals <- <-brokenPipe }()
+	return Console{program, pipeWriter{os.Stdout, brokenPipe}, pipeWriter{os.Stderr, brokenPipe}, signals}
 }
 
 // pipeWriter writes to a file. If the file is a pipe whose reader has closed
-// it, pipeWriter sends SIGPIPE on the unread channel.
+// it, pipeWriter sends SIGPIPE on the brokenPipe channel.
 type pipeWriter struct {
-	to     *os.File
-	unread chan<- os.Signal
+	to         *os.File
+	brokenPipe chan<- os.Signal
 }
 
 func (o pipeWriter) Write(p []byte) (int, error) {
 	n, err := o.to.Write(p)
 	if errors.Is(err, syscall.EPIPE) {
 		select {
-		case o.unread <- syscall.SIGPIPE:
+		case o.brokenPipe <- syscall.SIGPIPE:
 		default:
 		}
 	}
