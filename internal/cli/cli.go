@@ -35,7 +35,7 @@ func Run[R any](jsonPath string, c Console, work func(ctx context.Context, text 
 	go HandleSignals(c.Signals, cancel, os.Exit, c.Stderr)
 
 	var r R
-	text, object, err := c.outputs(jsonPath)
+	text, object, err := c.openOutputs(jsonPath)
 	if err == nil {
 		r, err = work(ctx, text)
 	}

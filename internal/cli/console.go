@@ -61,9 +61,9 @@ func (o pipeWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// outputs returns the writers for text and JSON, given the value of -json. The
+// openOutputs returns the writers for text and JSON, given the value of -json. The
 // text writer wraps long lines. The JSON writer is nil if name is empty.
-func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, err error) {
+func (c Console) openOutputs(name string) (text io.Writer, object io.WriteCloser, err error) {
 	switch name {
 	case "":
 		return wrapWriter{c.Stdout}, nil, nil
