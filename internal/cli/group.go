@@ -67,7 +67,7 @@ func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*red
 		var sentinel redis.Options
 		sentinel, master = redisaddr.SentinelOptions(o)
 		sentinel.DialTimeout, master.ReadTimeout = o.DialTimeout, o.ReadTimeout
-		addrs, err = c.askAny(ctx, nodeURL, sentinel, o.SentinelAddrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
+		addrs, err = c.queryAny(ctx, nodeURL, sentinel, o.SentinelAddrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
 			addr, err := redisaddr.AskSentinel(ctx, client, o.MasterName)
 			return []string{addr}, err
 		})
@@ -75,8 +75,8 @@ func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*red
 		o := a.Cluster
 		master = redisaddr.MemberOptions(o)
 		master.ReadTimeout = o.ReadTimeout
-		addrs, err = c.askAny(ctx, nodeURL, master, o.Addrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
-			return askCluster(ctx, client, n.Shard, key)
+		addrs, err = c.queryAny(ctx, nodeURL, master, o.Addrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
+			return queryCluster(ctx, client, n.Shard, key)
 		})
 	default:
 		a.Options.OnConnect = answered
@@ -106,25 +106,25 @@ func NewClient(opts *redis.Options) *redis.Client {
 // lookupTimeout limits the search for a group's masters.
 const lookupTimeout = 10 * time.Second
 
-// askAny calls ask for all addrs concurrently, so that a server that hangs causes no
+// queryAny calls query for all addrs concurrently, so that a server that hangs causes no
 // delay, and returns the first successful result.
-func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Options, addrs []string, ask func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
+func (c *Connector) queryAny(ctx context.Context, nodeURL string, opts redis.Options, addrs []string, query func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
 	type answer struct {
 		masters []string
 		err     error
 	}
 	answers := make(chan answer, len(addrs))
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var queries sync.WaitGroup
+	defer queries.Wait()
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	opts.Dialer = memberDialer(opts)
 	for _, addr := range addrs {
 		opts.Addr, opts.OnConnect = addr, onConnect(func() { c.replyHistory(nodeURL).RecordAnswer(addr) })
 		client := NewClient(&opts)
-		defer client.Close() // interrupts ask
-		asking.Go(func() {
-			masters, err := ask(ctx, client)
+		defer client.Close() // interrupts query
+		queries.Go(func() {
+			masters, err := query(ctx, client)
 			if err != nil {
 				err = fmt.Errorf("%s: %w", addr, c.Explain(err, nodeURL, client.Options()))
 			}
@@ -146,9 +146,9 @@ func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Optio
 	return nil, failure
 }
 
-// askCluster returns the address of the master of shard, or else of key, or of all masters
+// queryCluster returns the address of the master of shard, or else of key, or of all masters
 // if key is empty too.
-func askCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key string) (masters []string, err error) {
+func queryCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key string) (masters []string, err error) {
 	own := c.Options().Addr
 	if key != "" && !shard.IsShard() {
 		master, err := redisaddr.AskMember(ctx, c, own, key)
