@@ -32,22 +32,22 @@ func DefineTLSFlags(fs *flag.FlagSet) *TLSFlags {
 // Load reads the files that the flags name into set.Certificates. It returns an error
 // that names the flag and the cause if a file is unusable, or if no node would use it.
 func (f *TLSFlags) Load(set *NodeSet) (err error) {
-	given := cmp.Or(f.cacert.given, f.cert.given, f.key.given)
+	given := cmp.Or(f.cacert.givenName, f.cert.givenName, f.key.givenName)
 	switch {
 	case given == "":
 		return nil
 	case !slices.ContainsFunc(set.URLs, func(u string) bool { return mustParse(u).TLSConfig() != nil }):
 		return fmt.Errorf("flag -%s: no node uses TLS: write rediss://, rediss+sentinel:// or rediss+cluster://", given)
-	case f.key.given != "" && f.cert.given == "":
+	case f.key.givenName != "" && f.cert.givenName == "":
 		return errors.New("flag -key: requires -cert, the certificate of that key")
 	}
 	c := &set.Certificates
-	if f.cacert.given != "" {
+	if f.cacert.givenName != "" {
 		if c.CA, err = f.cacert.readCertificates(); err != nil {
 			return err
 		}
 	}
-	if f.cert.given != "" {
+	if f.cert.givenName != "" {
 		c.Cert, c.Key, err = f.readPair()
 	}
 	return err
@@ -59,7 +59,7 @@ func (f *TLSFlags) readPair() (cert, key string, err error) {
 		return "", "", err
 	}
 	key, from, fix := cert, f.cert, ": add -key"
-	if f.key.given != "" {
+	if f.key.givenName != "" {
 		from, fix = f.key, " in PEM format"
 		if key, err = f.key.read(); err != nil {
 			return "", "", err
@@ -79,8 +79,8 @@ func (f *TLSFlags) readPair() (cert, key string, err error) {
 
 // A pemFlag is a flag that names a PEM file.
 type pemFlag struct {
-	given string // the flag's name, or "" if it was not given
-	file  string
+	givenName string // the flag's name, or "" if it was not given
+	file      string
 }
 
 // define defines the flag. Files are not read here, because package flag would print a
@@ -93,7 +93,7 @@ func (f *pemFlag) define(fs *flag.FlagSet, name string) {
 }
 
 func (f pemFlag) errorf(format string, args ...any) error {
-	return fmt.Errorf("flag -%s: %w", f.given, fmt.Errorf(format, args...))
+	return fmt.Errorf("flag -%s: %w", f.givenName, fmt.Errorf(format, args...))
 }
 
 // maxPEMSize limits a PEM file. A bundle of all public authorities is about 250 KB.
