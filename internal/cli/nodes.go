@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -190,4 +191,51 @@ func ParseRemoteNodes(values []string) (NodeSet, error) {
 		seen[node] = i
 	}
 	return set, nil
+}
+
+// RejectGroups returns an error if s has a Sentinel group or a Cluster. why completes
+// the sentence "node N is a Cluster, which".
+func (s NodeSet) RejectGroups(why string) error {
+	for i, u := range s.URLs {
+		switch a := mustParse(u); {
+		case a.Sentinel != nil:
+			return fmt.Errorf("%s: node %d is a Sentinel group, which %s", s.source(), i+1, why)
+		case a.Cluster != nil:
+			return fmt.Errorf("%s: node %d is a Cluster, which %s", s.source(), i+1, why)
+		}
+	}
+	return nil
+}
+
+// CheckFailover returns an error if a node of s can fail over, unless the flag -strict or
+// -best-effort is set.
+func (s NodeSet) CheckFailover(strict, bestEffort bool) error {
+	if lockmode.Of(strict, bestEffort).AllowsFailover() {
+		return nil
+	}
+	return s.RejectGroups("requires -strict: without it, a failover can give a lock two holders; " +
+		"or, if a rare second holder does no harm, pass -best-effort instead")
+}
+
+// HasShards reports whether a URL of s has the option shards=3.
+func (s NodeSet) HasShards() bool {
+	return slices.ContainsFunc(s.URLs, func(u string) bool { return mustParse(u).Sharded })
+}
+
+// identify returns a name for the node at a, and a key that is equal for duplicates.
+func identify(a redisaddr.Address) (name, key string) {
+	switch {
+	case a.Sentinel != nil:
+		o := a.Sentinel
+		name = o.MasterName + "@" + strings.ToLower(slices.Min(o.SentinelAddrs))
+		return name, name + "/" + strconv.Itoa(o.DB)
+	case a.Cluster != nil:
+		name = "cluster:" + strings.ToLower(slices.Min(a.Cluster.Addrs))
+		return name, name
+	}
+	key = a.Options.Addr + "/" + strconv.Itoa(a.Options.DB)
+	if a.Options.Network == "tcp" {
+		key = strings.ToLower(key)
+	}
+	return a.Options.Addr, key
 }
