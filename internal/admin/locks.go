@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // A lockList lists the locks found on a set of nodes. Its JSON field names are
@@ -98,11 +97,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 func (s lockSettings) findMatches(ctx context.Context) lockList {
 	prefix := s.prefix.Text
 	read := func(glob string) lockList {
-		keys := matchingLocks(prefix, glob)
-		if keyname.HasHashTag(prefix) {
-			keys.routeKey = prefix
-		}
-		return findLocks(ctx, s.nodes, keys, s.all || !strings.ContainsAny(glob, "*?["))
+		return findLocks(ctx, s.nodes, matchingLocks(prefix, glob), s.all || !strings.ContainsAny(glob, "*?["))
 	}
 	l := read(s.match)
 	// Keys are printed with their prefix, so the pattern may already have it.

@@ -32,9 +32,6 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	keys := matchingLocks(n.prefix, "*")
-	if keyname.HasHashTag(n.prefix) {
-		keys.routeKey = n.prefix
-	}
 	holds, jobs := map[string]*seenLock{}, map[string]bool{} // by job
 	var mu sync.Mutex                                        // guards lock, holds and jobs
 	errs := cli.FanOut(len(n.all), func(i int) error {
