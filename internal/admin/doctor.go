@@ -106,16 +106,25 @@ func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 // doctorExitStatus returns the exit status of the doctor command.
 func doctorExitStatus(d diagnosis, err error, interrupted bool) int {
 	switch {
-	case errors.Is(err, redlock.ErrInvalid):
-		return cli.ExitUsage // the library rejected a flag value
-	case err != nil && interrupted:
-		return cli.ExitInterrupted
-	case err != nil || d.worst() == redlock.Problem:
+	case err != nil:
+		return errorExitStatus(err, interrupted)
+	case d.worst() == redlock.Problem:
 		return cli.ExitProblems
 	case d.worst() == redlock.Warning && !d.auditClean:
 		return cli.ExitWarnings
 	}
 	return cli.ExitOK
+}
+
+// errorExitStatus returns the exit status of doctor or init if it fails with err.
+func errorExitStatus(err error, interrupted bool) int {
+	switch {
+	case errors.Is(err, redlock.ErrInvalid):
+		return cli.ExitUsage // the library rejected a flag value
+	case interrupted:
+		return cli.ExitInterrupted
+	}
+	return cli.ExitProblems
 }
 
 // worst returns the highest severity among the findings, or "" if there are

@@ -222,13 +222,8 @@ func (n initNode) isStuck() bool { return !n.Votes && n.QuarantinedS == 0 }
 
 // status returns the exit status of the init command.
 func (r initResult) status(err error, interrupted bool) int {
-	switch {
-	case errors.Is(err, redlock.ErrInvalid):
-		return cli.ExitUsage // the library rejected a flag value
-	case err != nil && interrupted:
-		return cli.ExitInterrupted
-	case err != nil:
-		return cli.ExitProblems
+	if err != nil {
+		return errorExitStatus(err, interrupted)
 	}
 	for _, n := range r.Nodes {
 		if n.isStuck() {
