@@ -4,6 +4,15 @@
 // or flag.ErrHelp; the caller then prints the error or the text from [Help].
 //
 // [Dial] and [ParseNodes] apply the TLS flags for these and the programs' other commands.
+//
+// A node has one vote. It is a server, a Sentinel group, a Cluster, or a shard: one of the three
+// Cluster slots that the URL option shards=3 uses as nodes. Shards add a hash tag to key names.
+// A copy is one node's value of a key, and a foreign value is one that quorumlock did not write.
+//
+// With Config.Strict, each node stores a marker key, whose loss reveals that the node lost data.
+// With Config.Fair, a roster is a value that lists a lock's readers (shared leases) or the waiters
+// in its queue. A job has records of its last start and last success, and a job claim: the lock
+// KEY:hold, which the help calls the job's hold.
 package admin
 
 import (

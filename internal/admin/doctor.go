@@ -28,20 +28,20 @@ type Doctor struct {
 // doctorSettings holds the flags of the doctor command.
 type doctorSettings struct {
 	clientSettings
-	nodes cli.NodeSet
-	json  string // a file name, "-" for stdout, "" for none
+	nodes cli.NodeSet // from -nodes or the environment
+	json  string      // from -json: a file name, "-" for stdout, "" for none
 }
 
 // A diagnosis is the result of the doctor command. Its JSON field names are
 // stable; new fields may be added.
 type diagnosis struct {
-	Checked  time.Time      `json:"checked"`
-	Software any            `json:"software"`
-	Settings reportSettings `json:"settings"`
+	Checked  time.Time      `json:"checked"`  // when the audit ended
+	Software any            `json:"software"` // from Doctor.Version
+	Settings reportSettings `json:"settings"` // the flags that the audit used
 	redlock.Report
 
-	// auditClean reports that the library's audit found only notes. The warning about one shard
-	// then leaves the exit status at 0, because scripts rely on that.
+	// auditClean reports that the library's audit found nothing worse than a note. A warning from
+	// addOneShardWarnings then leaves the exit status at 0, because scripts rely on that.
 	auditClean bool
 }
 
@@ -136,8 +136,8 @@ func (d diagnosis) worst() redlock.Severity {
 	return d.Findings[0].Severity
 }
 
-// examine audits the nodes, starting them first if necessary. If it returns an error,
-// there is no diagnosis to report.
+// examine audits the nodes. For -nodes embedded:N or spawn:N, it starts them first and stops them
+// afterwards. If it returns an error, there is no diagnosis to report.
 func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, err error) {
 	urls := s.nodes.URLs
 	if s.nodes.Kind != cli.KindRemote {
@@ -175,8 +175,8 @@ func (s doctorSettings) auditWithLocker(ctx context.Context, urls []string) (r *
 	return l.Audit(ctx)
 }
 
-// auditAsNewClient audits the nodes without a Locker, which could write marker keys. It
-// initializes only nodes that the command has just started.
+// auditAsNewClient audits the nodes without a Locker, because a Locker could write marker keys. It
+// calls redlock.Init first only if the command has just started the nodes.
 func (s doctorSettings) auditAsNewClient(ctx context.Context, urls []string) (*redlock.Report, error) {
 	nodes, err := ParseNodes(urls, s.nodes.Certificates)
 	if err == nil && s.nodes.Kind != cli.KindRemote {
@@ -188,6 +188,7 @@ func (s doctorSettings) auditAsNewClient(ctx context.Context, urls []string) (*r
 	return redlock.Audit(ctx, nodes, s.config())
 }
 
+// forReport returns the settings as the JSON report shows them, including the TTL.
 func (s doctorSettings) forReport() reportSettings {
 	r := s.clientSettings.forReport(s.nodes.Kind)
 	r.TTLMS = cli.Millis(s.leaseTTL())

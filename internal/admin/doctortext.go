@@ -45,6 +45,7 @@ func (d diagnosis) writeNodes(out io.Writer) {
 	w.Flush()
 }
 
+// nodeRow returns the cells of n's row in the table that writeNodes writes.
 func nodeRow(n redlock.NodeReport) []string {
 	const unknown = "unknown"
 	f := n.Facts
@@ -90,7 +91,7 @@ func nodeRow(n redlock.NodeReport) []string {
 	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, cli.FormatMicros(f.RoundTripMS * 1000), clock}
 }
 
-// writeShards writes the master of each node that is a shard and has replied.
+// writeShards writes the slot and the master's address of each node that is a shard and has replied.
 func (d diagnosis) writeShards(out io.Writer) {
 	heading := "\nshards:\n"
 	for _, n := range d.Nodes {
@@ -159,7 +160,7 @@ func formatUptime(s int64) string {
 // A findingGroup holds the text of all findings of one severity.
 type findingGroup struct {
 	Severity redlock.Severity
-	Texts    []string
+	Texts    []string // one for each distinct finding, starting with the nodes that it concerns
 }
 
 // groupFindings returns the findings grouped by severity, worst first. Identical findings on

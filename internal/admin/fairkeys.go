@@ -7,13 +7,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
-// isFlagKey reports whether key is named like the flag of Config.Fair under some prefix.
+// isFlagKey reports whether key is named like the flag key of Config.Fair, which exists while any
+// lock under its prefix has waiters.
 func isFlagKey(key string) bool { return strings.HasSuffix(key, keyname.Flag) }
 
-// isFairKey reports whether key is named like a queue or the flag.
+// isFairKey reports whether key is named like a queue or the flag key of Config.Fair.
 func isFairKey(key string) bool { return isFlagKey(key) || keyname.QueueOwner(key) != "" }
 
-// roster decodes the value of k, which must have a TTL.
+// roster decodes k's value, and reports whether it is a roster with this header. k must have a TTL.
 func (k storedKey) roster(header string) (roster.Roster, bool) {
 	return roster.Parse(header, k.value, k.ttl.Milliseconds())
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// findLocks reads keys from all nodes concurrently and groups them by holder. Unless
-// all is set, it lists only the keys that it recognizes as locks.
+// findLocks reads keys from all nodes concurrently, and groups their copies by holder. Unless all is
+// set, it lists only the keys that it recognizes as locks or job records.
 func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
 	l := lockList{Asked: time.Now(), Nodes: make([]queriedNode, len(set.all)), Quorum: quorum.Majority(len(set.all)), Locks: []foundLock{}}
 	type lockID struct {
@@ -37,7 +37,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 		l.Nodes[i].Node = set.all[i].String()
 		visit := func(k storedKey) {
 			id := lockID{key: k.key, kind: k.kind()}
-			if id.kind != keyReaders && (all || id.kind != keyOther) { // each node has its own roster
+			if id.kind != keyReaders && (all || id.kind != keyOther) { // do not split readers by value: rosters differ by node
 				id.sum = sha256.Sum256([]byte(k.value))
 			}
 			mu.Lock()
@@ -94,6 +94,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 	return l
 }
 
+// newFoundLock returns an entry for the key and value of k, with no copies counted yet.
 func newFoundLock(k storedKey) *foundLock {
 	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), kind: k.kind(), ttlByNode: map[int]time.Duration{}}
 	switch f.kind {
@@ -160,8 +161,8 @@ func (l lockList) tallyCopies(ttlByNode map[int]time.Duration) tally {
 // maxSimilar limits the number of suggested keys.
 const maxSimilar = 10
 
-// findSimilar records keys that match patterns as suggestions. It prefers
-// recognized locks to other keys.
+// findSimilar fills l.Similar with the keys and jobs that match patterns. It includes unrecognized
+// keys only if no lock or job matches.
 func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []string) {
 	patterns = slices.Compact(patterns)
 	for _, pattern := range patterns {
@@ -194,7 +195,8 @@ func suffixPatterns(arg string) (patterns []string) {
 	return patterns
 }
 
-// empty reports whether a majority of nodes was read and no job or possible lock was found.
+// empty reports whether a majority of nodes was read, and no lock, job, similar or other key was
+// found.
 func (l lockList) empty() bool {
 	return len(l.Locks)+len(l.Jobs)+len(l.Similar)+l.OtherKeys == 0 && !l.lacksQuorum() && !l.searchFailed
 }
@@ -213,8 +215,8 @@ func (l lockList) unreadableNodes() (n int) {
 // which case a held lock may be missing from the list.
 func (l lockList) lacksQuorum() bool { return l.unreadableNodes() > len(l.Nodes)-l.Quorum }
 
-// NeverExpires reports whether a majority is known to hold key without expiry. set and prefix
-// must be those of locker.
+// NeverExpires reports whether a majority is known to store a foreign value without a TTL at key,
+// which blocks the lock permanently. set and prefix must be those of locker.
 func NeverExpires(ctx context.Context, locker *redlock.Locker, set cli.NodeSet, prefix, key string) bool {
 	seen, err := locker.Inspect(ctx, key)
 	if err != nil || seen.Held || seen.NoLock == nil {
@@ -225,7 +227,7 @@ func NeverExpires(ctx context.Context, locker *redlock.Locker, set cli.NodeSet, 
 	cli.FanOut(len(seen.Votes), func(i int) error {
 		v := seen.Votes[i]
 		lasts := v.Vote == quorum.Granted && v.Remaining == 0
-		if isWrongType(v.Err) { // an inspection has no TTL for such a key, as for Redisson's lock
+		if isWrongType(v.Err) { // Inspect reports no TTL for a key of another type, such as Redisson's lock
 			found := findLocks(ctx, directNodes{nodes.all[i : i+1], prefix, nodes.connector}, namedKeys(prefix+key), true).Locks
 			lasts = len(found) > 0 && found[0].LeftMS < 0
 		}

@@ -19,8 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
-// deleteIfEqual is a script that deletes a key if the key still holds the given
-// token and has a TTL.
+// deleteIfEqual is a script that deletes KEYS[1] if it still holds ARGV[1] and has a TTL.
 const deleteIfEqual = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
 
 //go:embed freereaders.lua
@@ -77,8 +76,8 @@ func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
 	})
 }
 
-// fullKeys returns the keys that the command line may name, most literal first. The
-// locks command prints keys with their prefix, so the argument may already have it.
+// fullKeys returns the keys, with their prefix, that the argument s.key may name, most literal first.
+// The locks command prints keys with their prefix, so the argument may already have it.
 func (s lockSettings) fullKeys() (keys []string) {
 	for _, key := range keyCandidates(s.key) {
 		keys = append(keys, s.prefix.Text+key)
@@ -87,7 +86,7 @@ func (s lockSettings) fullKeys() (keys []string) {
 		}
 	}
 	if slices.ContainsFunc(s.nodes.all, func(n cli.Node) bool { return n.Shard.IsShard() }) {
-		for _, stored := range keys { // as other tools show it
+		for _, stored := range keys { // other tools show a key with its shard's tag, so accept that too
 			if key, ok := keyname.RemoveAnyTag(stored); ok {
 				keys = append(keys, key)
 			}
@@ -116,9 +115,8 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	return l
 }
 
-// chooseLease returns the quorumlock lease, or the set of readers, that is stored on
-// the most nodes. It returns an error if there is none, or if a quorum stores a
-// foreign value.
+// chooseLease returns what free should delete: the quorumlock lease, or the set of readers, that the
+// most nodes store. It returns an error if there is none, or if a quorum stores a foreign value.
 func (l lockList) chooseLease() (foundLock, error) {
 	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return f.kind == keyLease || f.kind == keyReaders || f.Held })
 	switch {
@@ -136,8 +134,8 @@ func (l lockList) chooseLease() (foundLock, error) {
 	return foundLock{}, errNotHeld
 }
 
-// countMissed returns the number of nodes that may still have lease after the attempt
-// to delete it. errs holds the result of the deletion on each node.
+// countMissed returns the number of nodes that may still store lease after deleteLease. errs holds
+// the error that deleteLease returned for each node.
 func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	for i, err := range errs {
 		if _, had := lease.ttlByNode[i]; err != nil && (had || l.Nodes[i].Error != "") {
@@ -147,17 +145,17 @@ func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	return missed
 }
 
-// mayRemainHeld reports whether the key may still be held after the attempt to
-// delete lease.
+// mayRemainHeld reports whether the key may still be held after deleteLease returned errs: a quorum
+// may still store lease, or the unreadable nodes may complete a quorum for another value.
 func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 	return l.countMissed(lease, errs) >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
 		return (f.token != lease.token || f.kind != lease.kind) && f.Uncertain
 	})
 }
 
-// mayBeRestored reports whether the holder of lease can regain a quorum without the
-// nodes on which it was freed. If a missed node confirms the key, the holder restores
-// it on the nodes that never had it, as it does after the failure of a minority.
+// mayBeRestored reports whether the holder of lease can regain a quorum although deleteLease deleted
+// it on freed nodes. If a node whose deletion failed confirms a renewal, the holder restores the key
+// on the nodes that never had it, as it does after the failure of a minority.
 func (l lockList) mayBeRestored(lease foundLock, freed int, errs []error) bool {
 	for _, r := range lease.Readers {
 		freed = min(freed, r.Votes)
@@ -165,12 +163,14 @@ func (l lockList) mayBeRestored(lease foundLock, freed int, errs []error) bool {
 	return l.countMissed(lease, errs) > 0 && len(l.Nodes)-freed >= l.Quorum
 }
 
+// free shows the holder of s.key and, once confirmed, force-releases the lock or clears the job.
 func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
 	if slices.ContainsFunc(s.fullKeys(), isMarkerKey) {
 		return errMarker
 	}
 	l := s.findKey(ctx)
-	// A client without Config.Fair may use such a name for a lock.
+	// A client without Config.Fair may name a lock like a queue or the flag key, so reject such a
+	// name only if no lock has it.
 	exists := slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.kind != keyQueue })
 	if !exists && !l.lacksQuorum() && slices.ContainsFunc(s.fullKeys(), isFairKey) {
 		return errFairKey
@@ -220,10 +220,10 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 // maxPasses limits how often deleteLease deletes a key that keeps coming back.
 const maxPasses = 5
 
-// deleteLease deletes lease on all nodes. A renewal can restore the key on one node
-// before it is deleted on the next, so deleteLease repeats until a pass finds nothing.
-// It returns the number of nodes that had the lease, whether there was such a pass,
-// and each node's error. It does not try a node again after an error.
+// deleteLease deletes lease on all nodes. A renewal can restore the key on one node before it is
+// deleted on the next, so deleteLease repeats until a pass finds nothing; settled reports whether
+// that happened. freed counts the nodes that had the lease. errs holds each node's error, after which
+// that node is not tried again.
 func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLock) (freed int, settled bool, errs []error) {
 	had := make([]atomic.Bool, len(s.nodes.all))
 	errs = make([]error, len(had))
@@ -262,8 +262,8 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 	return freed, settled, errs
 }
 
-// release removes the lease or the readers of f from a key on one server. The result is 1
-// if the key had any, and 0 otherwise.
+// release removes the lease or the readers of f from the key named stored on one server. The
+// command's result is 1 if the key had any, and 0 otherwise.
 func (f foundLock) release(ctx context.Context, c *redis.Client, stored string) *redis.Cmd {
 	if f.kind != keyReaders {
 		return c.Eval(ctx, deleteIfEqual, []string{stored}, f.token)

@@ -16,8 +16,9 @@ import (
 
 var errRecordRemains = errors.New("the job's record may remain, and clients restore it from a single node: retry when all nodes reply")
 
-// findJob reads the keys of the job that key refers to. locks lists what key itself holds. A
-// lock comes before the job of the same name, but a claim goes together with its job.
+// findJob reads the keys of the job that key names, given the locks found at key itself. A lock takes
+// precedence, so it looks for a job or job record named key only if there are no locks. If that finds
+// nothing and key names a job claim, it tries that job. It reads nothing if locks lacks a quorum.
 func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (job lockList) {
 	if locks.lacksQuorum() {
 		return job
@@ -31,8 +32,8 @@ func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (
 	return job
 }
 
-// clearJob deletes the records and the claim in l, which lists one job. A run that starts in
-// the meantime keeps its own.
+// clearJob deletes the records and the job claim in l, which lists one job, once the user confirms.
+// If the job starts again in the meantime, its new record and claim are kept.
 func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader, text io.Writer) error {
 	job := l.Jobs[0]
 	if !s.yes {
@@ -41,7 +42,8 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 			return errNotFreed
 		}
 	}
-	// A client can restore a record on one node before it is deleted on the next.
+	// Repeat until a pass finds nothing: a client can restore a record on one node before it is
+	// deleted on the next.
 	for range maxPasses {
 		found := make([]bool, len(l.Nodes))
 		err := errors.Join(cli.FanOut(len(l.Nodes), func(i int) error {
@@ -70,7 +72,7 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 	return errRecordRemains
 }
 
-// containsCopy reports whether k is a copy of a lease in l, or of a record of its first job.
+// containsCopy reports whether k is a copy of a lease in l, or of a record of l's first job.
 func (l lockList) containsCopy(k storedKey) bool {
 	id := k.record().ID
 	for _, r := range []*foundRecord{l.Jobs[0].Start, l.Jobs[0].Success} {

@@ -21,34 +21,34 @@ import (
 // initSettings holds the flags of the init command.
 type initSettings struct {
 	clientSettings
-	nodes  cli.NodeSet
-	unused bool
-	json   string // a file name, "-" for stdout, "" for none
+	nodes  cli.NodeSet // from -nodes or the environment
+	unused bool        // -unused: the user asserts that no lock is held, so skip quarantines
+	json   string      // from -json: a file name, "-" for stdout, "" for none
 
-	scanTimeout time.Duration // limits the search for locks
+	scanTimeout time.Duration // limits the search for locks and markers that -unused makes
 }
 
 // An initResult is the result of the init command. Its JSON field names are stable;
 // new fields may be added.
 type initResult struct {
-	Checked       time.Time      `json:"checked"`
+	Checked       time.Time      `json:"checked"` // when the command finished
 	Settings      reportSettings `json:"settings"`
 	Nodes         []initNode     `json:"nodes"`
-	Voters        int            `json:"voters"`
-	Quorum        int            `json:"quorum"`
-	QuorumMayVote bool           `json:"quorum_may_vote"`
-	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // set if a quorum only awaits the end of quarantines
-	Warnings      []string       `json:"warnings,omitempty"`    // only with -unused
+	Voters        int            `json:"voters"`                // number of nodes that vote now
+	Quorum        int            `json:"quorum"`                // number of votes that a lock needs
+	QuorumMayVote bool           `json:"quorum_may_vote"`       // Voters reaches Quorum
+	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // see secondsUntilQuorum
+	Warnings      []string       `json:"warnings,omitempty"`    // risks of -unused; empty without that flag
 }
 
 // An initNode is the state of a node after the init command.
 type initNode struct {
-	Node            string                  `json:"node"`
-	Marker          string                  `json:"marker"` // markerWritten, markerKept or markerOutdated
-	Votes           bool                    `json:"votes"`
-	QuarantinedS    float64                 `json:"quarantined_s,omitempty"` // time until the node votes, if known
+	Node            string                  `json:"node"`                    // the node's name
+	Marker          string                  `json:"marker"`                  // markerWritten, markerKept or markerOutdated
+	Votes           bool                    `json:"votes"`                   // it counts toward the quorum now
+	QuarantinedS    float64                 `json:"quarantined_s,omitempty"` // seconds until it votes, if known
 	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"`
-	WhyNot          string                  `json:"why_not,omitempty"`
+	WhyNot          string                  `json:"why_not,omitempty"` // why Votes is false
 }
 
 const (
@@ -70,11 +70,11 @@ func parseInit(args []string) (s initSettings, err error) {
 	if err != nil {
 		return s, err
 	}
-	if s.unused && parsed.AfterEmpty["unused"] { // the missing argument may have named other nodes or keys
+	if s.unused && parsed.AfterEmpty["unused"] { // an unset variable may have been meant to name other nodes or keys
 		return s, errors.New("flag -unused follows an empty argument: check for an empty variable, and remove that argument")
 	}
-	if s.unused && parsed.Dropped { // it may have named other nodes or keys
-		s.warnings = nil // they call the argument ignored
+	if s.unused && parsed.Dropped { // the ignored argument may have named other nodes or keys
+		s.warnings = nil // they say that the argument is ignored, but here it is an error
 		return s, errors.New("unexpected argument after an empty one, which -unused does not allow: " +
 			"check for an empty variable; a prefix belongs in -prefix, and addresses in -nodes")
 	}
@@ -110,7 +110,7 @@ func Init(args []string, c cli.Console) (int, error) {
 // A bestEffortInit is the result of init -best-effort. It omits the fields of initResult
 // that only the nodes could supply.
 type bestEffortInit struct {
-	Checked  time.Time      `json:"checked"`
+	Checked  time.Time      `json:"checked"` // when the command ran
 	Settings reportSettings `json:"settings"`
 	Nodes    []initNode     `json:"nodes"` // always empty
 }
@@ -140,7 +140,7 @@ func (s initSettings) run(c cli.Console) int {
 	}, initResult.status)
 }
 
-// initialize writes the markers between two audits, which show what has changed.
+// initialize writes the markers. It audits the nodes before and after, to report what has changed.
 func (s initSettings) initialize(ctx context.Context) (r initResult, err error) {
 	nodes, err := ParseNodes(s.nodes.URLs, s.nodes.Certificates)
 	if err != nil {
@@ -179,8 +179,8 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 	return r, nil
 }
 
-// explainExclusions returns the error to print if init fails with err. It prefers the
-// reasons in r, an earlier audit, which are more specific.
+// explainExclusions returns the error to print if init fails with err. If r, an earlier audit, shows
+// nodes that cannot vote and are not quarantined, it gives their more specific reasons instead.
 func (s initSettings) explainExclusions(r *redlock.Report, err error) error {
 	// Rewrite the library's advice for users of the command.
 	flagNames := strings.NewReplacer(
@@ -201,6 +201,7 @@ func (s initSettings) explainExclusions(r *redlock.Report, err error) error {
 	return fmt.Errorf("init needs every node to be reachable and eligible to vote:\n  %s", strings.Join(reasons, "\n  "))
 }
 
+// newInitNode returns a node's state, given its audits before and after init wrote the markers.
 func newInitNode(before, after redlock.NodeReport) initNode {
 	n := initNode{
 		Node: after.Node, Marker: markerKept, Votes: after.Votes,

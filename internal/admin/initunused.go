@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A skippedQuarantine is a quarantine that redlock.InitUnused would end or prevent.
+// A skippedQuarantine describes a node whose quarantine redlock.InitUnused would end or prevent.
 type skippedQuarantine struct {
 	redlock.NodeReport
 	outdated bool // the node's marker predates a restart or failover
@@ -48,11 +48,12 @@ func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, bef
 	return append(warnings, warnOfSkips(skips)...), nil
 }
 
-// findSkips returns the quarantines that redlock.InitUnused would skip.
+// findSkips returns the quarantines that redlock.InitUnused would skip, given r, an audit of nodes.
 func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direct directNodes, r *redlock.Report) (skips []skippedQuarantine, err error) {
 	if slices.ContainsFunc(r.Nodes, func(n redlock.NodeReport) bool { return n.QuarantineCause == node.CauseClockJump }) {
-		// No marker ends a quarantine that is due to this machine's clock, but it may hide
-		// one that the marker records. Ask what a client with a later clock would find.
+		// A node whose clock is ahead of this machine's gets a quarantine that -unused cannot end.
+		// That can hide a quarantine in the marker, which -unused would end. To reveal it, audit
+		// again with a clock 100 years ahead.
 		cfg, later := s.config(), clock.NewSkewed(1)
 		later.Step(time.Since(later.Now().Wall()) + 100*365*24*time.Hour)
 		cfg.Clock = later
@@ -60,8 +61,8 @@ func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direc
 			return nil, err
 		}
 	}
-	// An audit does not tell a missing marker from an outdated one, and reports neither
-	// if the node has another problem.
+	// Read the markers directly. An audit does not tell a missing marker from an outdated one, and
+	// reports neither if the node has another problem.
 	ctx, cancel := context.WithTimeout(ctx, s.scanTimeout)
 	defer cancel()
 	missing, present := make([]bool, len(r.Nodes)), make([]bool, len(r.Nodes))
@@ -88,7 +89,8 @@ func (n directNodes) readMarker(ctx context.Context, i int) error {
 	return n.onMasters(ctx, i, key, func(c server) error { return c.Get(ctx, c.shard.AddTag(n.prefix, key)).Err() })
 }
 
-// refuseSkips returns the error for skips that are unsafe because the named node has lock.
+// refuseSkips returns the error with which -unused refuses to skip quarantines, because the named
+// node has the described lock.
 func refuseSkips(skips []skippedQuarantine, lock, node string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "nothing was written: the prefix is in use, since %s has the lock %s. "+
@@ -103,8 +105,8 @@ func refuseSkips(skips []skippedQuarantine, lock, node string) error {
 	return errors.New(b.String())
 }
 
-// warnOfSkips returns the warnings for skips that were carried out. A missing marker gets
-// none, because that is what a first use looks like.
+// warnOfSkips returns the warnings to print after -unused has skipped these quarantines. A node that
+// had no marker gets none, because that is normal on first use.
 func warnOfSkips(skips []skippedQuarantine) (warnings []string) {
 	var ended, replaced []string
 	for _, n := range skips {

@@ -10,22 +10,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
-// A foundJob holds the records of a job. At least one is not nil.
+// A foundJob holds the records of a job that the nodes store. Start or Success may be nil, not both.
 type foundJob struct {
-	Key       string       `json:"key"`
-	QuotedKey string       `json:"quoted_key"`
+	Key       string       `json:"key"`        // the job's key, with its prefix
+	QuotedKey string       `json:"quoted_key"` // Key, quoted for a shell
 	Start     *foundRecord `json:"last_start,omitempty"`
 	Success   *foundRecord `json:"last_success,omitempty"`
 }
 
 // A foundRecord is the latest start or success of a job.
 type foundRecord struct {
-	AgeMS  float64 `json:"age_ms"`
-	HoldMS float64 `json:"hold_ms"`        // the hold or period
-	Name   string  `json:"name,omitempty"` // the holder's Config.Name
+	AgeMS  float64 `json:"age_ms"`         // time since the start or success
+	HoldMS float64 `json:"hold_ms"`        // the job's hold time or period
+	Name   string  `json:"name,omitempty"` // the writer's Config.Name
 	Votes  int     `json:"votes"`          // number of nodes that store it
 
-	copies jobrecord.Copies
+	copies jobrecord.Copies // the record on each node, by index; some may be older or missing
 }
 
 // record decodes k. It returns zero if k is not a job's record.
@@ -41,8 +41,8 @@ func jobKeys(key string) keySource {
 	return keySource{key, namedKeys(key+keyname.JobStart, key+keyname.JobSuccess, key+keyname.JobHold).read}
 }
 
-// newFoundRecord returns the latest record among copies, whose ages are those of elapsed ago.
-// It returns nil if there is none.
+// newFoundRecord returns the latest record among copies, or nil if there is none. It adds elapsed to
+// the record's age.
 func newFoundRecord(copies jobrecord.Copies, elapsed time.Duration) *foundRecord {
 	r := copies.Latest()
 	if !r.Exists() {
@@ -57,7 +57,7 @@ func newFoundRecord(copies jobrecord.Copies, elapsed time.Duration) *foundRecord
 	return found
 }
 
-// addJobs lists the jobs that have the given records, whose ages are as of l.Asked.
+// addJobs fills l.Jobs from records, which maps each record's key to its copies, aged as of l.Asked.
 func (l *lockList) addJobs(records map[string]jobrecord.Copies) {
 	keys, elapsed := map[string]bool{}, time.Since(l.Asked)
 	for name := range records {

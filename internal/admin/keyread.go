@@ -19,11 +19,11 @@ const truncatedLen = 512
 // replies count toward maxmemory: large ones make a server evict keys or reject writes.
 type keyReader struct {
 	server
-	visit         func(storedKey)
-	lacksGetRange bool // the server or its ACL rejects GETRANGE
+	visit         func(storedKey) // called for each key that was read
+	lacksGetRange bool            // the server or its ACL rejects GETRANGE
 }
 
-// read visits all keys that exist and are readable, and returns the first error.
+// read calls r.visit for each named key that exists and is readable, and returns the first error.
 func (r *keyReader) read(ctx context.Context, stored []string) error {
 	if r.lacksGetRange {
 		return r.readWhole(ctx, stored, nil)
@@ -44,7 +44,7 @@ func (r *keyReader) read(ctx context.Context, stored []string) error {
 			first = cmp.Or(first, k.ttl.Err())
 		case k.ttl.Val() == -2, isWrongType(err):
 			r.visitIfExists(k)
-		case start == "": // the key may have been created since, so only GET can tell
+		case start == "": // GETRANGE failed, or the key is empty or was just created: only GET can tell
 			again = append(again, k.name)
 			rejected[k.name] = err != nil && !errors.Is(err, redis.Nil)
 		case len(start) == truncatedLen && hasRosterHeader(start):
@@ -60,8 +60,8 @@ func (r *keyReader) read(ctx context.Context, stored []string) error {
 	return cmp.Or(first, err)
 }
 
-// readWhole is like read, but uses GET. rejected holds the keys on which GETRANGE has failed. If
-// GET can read one of them, the cause was the command rather than the key.
+// readWhole is like read, but reads whole values with GET. rejected holds the keys on which GETRANGE
+// has failed. If GET can read one of them, the cause was the command, so it sets r.lacksGetRange.
 func (r *keyReader) readWhole(ctx context.Context, stored []string, rejected map[string]bool) (first error) {
 	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd { return p.Get(ctx, name) })
 	if err != nil {
@@ -87,9 +87,9 @@ func (r *keyReader) readWhole(ctx context.Context, stored []string, rejected map
 
 // A keyReply holds a server's replies about one key.
 type keyReply struct {
-	name  string
-	value *redis.StringCmd
-	ttl   *redis.DurationCmd
+	name  string             // the key's name on the server
+	value *redis.StringCmd   // the reply to GET or GETRANGE
+	ttl   *redis.DurationCmd // the reply to PTTL
 }
 
 // query sends get and PTTL for each key in one pipeline. It returns only connection errors.
@@ -105,6 +105,7 @@ func (r *keyReader) query(ctx context.Context, stored []string, get func(redis.P
 	return replies, nil
 }
 
+// visitIfExists passes k to r.visit as a storedKey, unless its PTTL shows that the key is missing.
 func (r *keyReader) visitIfExists(k keyReply) {
 	value, ttl := k.value.Val(), k.ttl.Val()
 	if ttl == -1 {

@@ -13,44 +13,45 @@ import (
 // A lockList lists the locks found on a set of nodes. Its JSON field names are
 // stable; new fields may be added.
 type lockList struct {
-	Asked  time.Time     `json:"asked"`
-	Nodes  []queriedNode `json:"nodes"`
-	Quorum int           `json:"quorum"`
-	Locks  []foundLock   `json:"locks"`
-	Jobs   []foundJob    `json:"jobs,omitempty"`
+	Asked  time.Time     `json:"asked"`          // when the search began
+	Nodes  []queriedNode `json:"nodes"`          // all nodes, each with its error if reading it failed
+	Quorum int           `json:"quorum"`         // number of votes that a lock needs
+	Locks  []foundLock   `json:"locks"`          // sorted by key, then by most votes
+	Jobs   []foundJob    `json:"jobs,omitempty"` // sorted by key
 
-	OtherKeys int      `json:"other_keys,omitempty"`   // keys omitted from Locks, counted on the node with the most
-	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
+	OtherKeys int      `json:"other_keys,omitempty"`   // unrecognized keys omitted from Locks, on the node with the most
+	Similar   []string `json:"similar_keys,omitempty"` // quoted keys to suggest; set only if nothing matched
 
-	searchFailed bool // Similar is incomplete
-	hasShardTags bool // some keys are those of shards, but were not read as such
+	searchFailed bool // the search for Similar read fewer than a quorum of nodes
+	hasShardTags bool // some keys have a shard's tag, but were read without shards=3
 }
 
+// A queriedNode is the outcome of reading keys from one node.
 type queriedNode struct {
-	Node  string `json:"node"`
-	Error string `json:"error,omitempty"`
+	Node  string `json:"node"`            // the node's name, without a password
+	Error string `json:"error,omitempty"` // why it could not be read completely
 }
 
-// A foundLock combines all nodes' copies of a key that have the same value, or that
-// have readers. If the key has only waiters, there are no copies.
+// A foundLock is one entry of a lockList. It combines the copies of a key that have the same value,
+// or all its copies that list readers. A key that has only waiters gets an entry without copies.
 type foundLock struct {
-	Key    string `json:"key"`
-	Holder string `json:"holder"`         // the token's digest; empty for readers
+	Key    string `json:"key"`            // with its prefix, but without a shard's tag
+	Holder string `json:"holder"`         // the lock token's digest; empty for readers
 	Name   string `json:"name,omitempty"` // the holder's Config.Name
 	tally
 
-	QuotedKey string `json:"quoted_key"`         // unlike Key, preserves invalid UTF-8 in JSON
+	QuotedKey string `json:"quoted_key"`         // Key, quoted for a shell; preserves invalid UTF-8 in JSON
 	Foreign   bool   `json:"foreign,omitempty"`  // not written by quorumlock
 	Reserved  bool   `json:"reserved,omitempty"` // not Held, but kept for the first waiter
 
-	Readers []foundReader `json:"readers,omitempty"`
+	Readers []foundReader `json:"readers,omitempty"` // the shared leases, sorted by name
 	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
 
 	kind      keyKind
-	prefixLen int                   // length of the holder's key prefix, if a shard has the key
-	token     string                // set for keyLease and keyForeign
+	prefixLen int                   // length of the holder's key prefix; known only on shards
+	token     string                // the lock token; set for keyLease and keyForeign
 	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
-	readers   readerSet
+	readers   readerSet             // the copies from which Readers is computed; set for keyReaders
 }
 
 // A tally summarizes the nodes' copies of a value.

@@ -21,12 +21,12 @@ const lockScanTimeout = 5 * time.Second
 // A seenLock is one node's copy of a lock.
 type seenLock struct {
 	storedKey
-	node int
+	node int // index of the node that stores it
 }
 
-// findAnyLock scans the nodes until it sees a lock under their prefix, other than a job's
-// hold. One copy is enough, because the other nodes may have lost theirs. If it sees none,
-// it returns nil and says why each incomplete scan failed.
+// findAnyLock scans the nodes until it sees a lock under n.prefix, other than a job claim. One copy
+// is enough, because the other nodes may have lost theirs. If it sees none, it returns nil and the
+// error of each incomplete scan.
 func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lock *seenLock, failures []string) {
 	deadline := time.Now().Add(timeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -66,8 +66,8 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 			failures = append(failures, fmt.Sprintf("%s: %v", n.all[i], err))
 		}
 	}
-	// Any lock may be named like a hold. Only a job has a record too, but an incomplete
-	// scan may have missed it.
+	// An ordinary lock may be named like a job claim, so count a claim as a lock if no job record
+	// goes with it. Skip it if its node's scan was incomplete, and so may have missed the record.
 	for _, job := range slices.Sorted(maps.Keys(holds)) {
 		if !jobs[job] && (errs == nil || errs[holds[job].node] == nil) {
 			return holds[job], nil

@@ -11,15 +11,15 @@ import (
 
 // lockSettings holds the arguments of the locks and free commands.
 type lockSettings struct {
-	nodes  directNodes
+	nodes  directNodes // from -nodes or the environment
 	prefix cli.Prefix
-	all    bool   // locks only
-	match  string // locks only
-	json   string // locks only: a file name, "-" for stdout, "" for none
-	key    string // free only
-	yes    bool   // free only
+	all    bool   // locks -all: also list keys that are not recognized as locks
+	match  string // locks -match: a glob for the keys to list
+	json   string // locks -json: a file name, "-" for stdout, "" for none
+	key    string // the argument of free: the lock or job to release
+	yes    bool   // free -yes: do not ask for confirmation
 
-	warnings cli.Warnings
+	warnings cli.Warnings // about the arguments
 }
 
 // parseLocks parses the arguments of the locks command.

@@ -45,7 +45,8 @@ func (l lockList) text() string {
 	return b.String()
 }
 
-// writeShardAdvice points out two mistakes that make one lock look like several.
+// writeShardAdvice warns of two mistakes that make one lock look like several: a URL that lacks the
+// clients' shards=3, and clients that use different prefixes on shards.
 func (l lockList) writeShardAdvice(out io.Writer) {
 	if l.hasShardTags {
 		fmt.Fprintln(out, "some clients lock on three shards: add shards=3 to the Cluster's URL")
@@ -110,7 +111,7 @@ func (l lockList) writeRows(w io.Writer, f foundLock) {
 	}
 }
 
-// holderText describes the holder.
+// holderText returns the text for the column "held by".
 func (f foundLock) holderText() string {
 	switch {
 	case f.kind == keyForeign:
@@ -134,7 +135,7 @@ func describeHolder(name, digest string) string {
 	return fmt.Sprintf("%s (%s)", cli.Printable(name), digest)
 }
 
-// remark returns the text that follows the number of votes.
+// remark returns the text that follows the number of votes, or "" if the value has a quorum.
 func (t tally) remark() string {
 	switch {
 	case t.Uncertain:

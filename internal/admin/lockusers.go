@@ -14,14 +14,13 @@ import (
 // a minority of nodes lists. It orders waiters by ticket, because positions in queues
 // with different members cannot be compared.
 
-// A foundReader combines all nodes' copies of a shared lease. Its fields are as in
-// foundLock.
+// A foundReader combines all nodes' copies of a shared lease.
 type foundReader struct {
-	Holder string `json:"holder"`
-	Name   string `json:"name,omitempty"`
+	Holder string `json:"holder"`         // the lock token's digest
+	Name   string `json:"name,omitempty"` // the reader's Config.Name
 	tally
 
-	token string
+	token string // the reader's lock token
 }
 
 // A foundWaiter combines all nodes' copies of an entry in a queue.
@@ -30,12 +29,12 @@ type foundWaiter struct {
 	Shared bool   `json:"shared"`         // it waits for a shared lease
 	Votes  int    `json:"votes"`          // number of nodes that list it
 
-	ticket int64
-	id     string
-	nodes  map[int]bool
+	ticket int64        // orders the queue, lowest first
+	id     string       // identifies the waiter on all nodes
+	nodes  map[int]bool // indexes of the nodes that list it
 }
 
-// readerSet holds the readers of a key: the remaining time by token and node index.
+// A readerSet holds the readers of a key: each one's remaining time, by lock token and node index.
 type readerSet map[string]map[int]time.Duration
 
 // add records the readers in k, as read from the given node.
@@ -49,9 +48,8 @@ func (s readerSet) add(node int, k storedKey) {
 	}
 }
 
-// countReaders returns the readers in s, sorted by name, and the tally of the lock.
-// That is the tally of one reader, because readers on different nodes do not add up to
-// a majority.
+// countReaders returns the readers in s, sorted by name, and the tally of the lock. The lock gets the
+// most votes of any one reader, because readers on different nodes do not add up to a majority.
 func (l lockList) countReaders(s readerSet) (readers []foundReader, lock tally) {
 	for token, ttlByNode := range s {
 		r := foundReader{tally: l.tallyCopies(ttlByNode), token: token}
@@ -88,7 +86,7 @@ func (s waiterSet) add(node int, k storedKey) {
 		}
 		w.nodes[node] = true
 		w.Votes = len(w.nodes)
-		w.ticket = max(w.ticket, entry.Ticket) // a new waiter adopts the largest
+		w.ticket = max(w.ticket, entry.Ticket) // nodes may differ, and a new waiter adopts its largest ticket
 		s[entry.ID] = w
 	}
 }

@@ -14,14 +14,15 @@ import (
 // A Cluster of one shard accepts plain clients as well as cluster clients. Unless the prefix
 // has a hash tag, redlock.Open gives the two kinds different key names.
 
-// A clusterView is what one node shows of its Cluster. A count is zero if it is unknown.
+// A clusterView is the size of a node's Cluster, as that node reports it.
 type clusterView struct {
-	shards, members int
-	plain           bool // the node's URL names a single server
+	shards, members int  // numbers of masters with slots, and of all servers; 0 if unknown
+	plain           bool // the node's URL names a single server, not a Cluster
 }
 
-// describeRisk returns a warning that continues a sentence about the node, or "" if all
-// clients with the given prefix agree on key names.
+// describeRisk returns a warning, to follow the node's name, if the Cluster may have one shard, where
+// plain and cluster clients use different keys. It returns "" if all clients with prefix agree on
+// them.
 func (v clusterView) describeRisk(prefix cli.Prefix) string {
 	var cluster string
 	switch {
@@ -69,12 +70,13 @@ type clusterObserver interface {
 	OnClusterInfo(observe func(fields map[string]string))
 }
 
-// A ShardWatch detects a Cluster of one shard from a Locker's own handshakes, so it costs
-// no connection or command. It is safe for concurrent use.
+// A ShardWatch detects a Cluster of one shard, where plain and cluster clients may not exclude each
+// other. It observes a Locker's own handshakes, so it costs no connection or command. It is safe for
+// concurrent use.
 type ShardWatch struct {
 	mu      sync.Mutex // guards the fields below
-	warning string     // about the first such node
-	taken   bool
+	warning string     // about the first node found on a Cluster of one shard
+	taken   bool       // TakeWarning has returned warning
 }
 
 // WatchShards returns a watch on nodes, which must be unused and come from [ParseNodes]
@@ -94,6 +96,7 @@ func WatchShards(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) *Shar
 	return w
 }
 
+// record stores warning, unless there is one already.
 func (w *ShardWatch) record(warning string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

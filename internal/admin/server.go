@@ -15,31 +15,32 @@ import (
 
 // directNodes holds the nodes of a command that reads or deletes keys without a Locker.
 type directNodes struct {
-	all       []cli.Node
-	prefix    string // from -prefix or the environment
-	connector *cli.Connector
+	all       []cli.Node     // in the order of a Locker
+	prefix    string         // the key prefix, from -prefix or the environment
+	connector *cli.Connector // finds each node's masters
 }
 
 func newDirectNodes(set cli.NodeSet, prefix string) directNodes {
 	return directNodes{cli.ListNodes(set.URLs), prefix, &cli.Connector{Certificates: set.Certificates}}
 }
 
-// A server holds keys of one node. On a shard, their stored names have a hash tag, which
-// users neither see nor type.
+// A server is a client of one master that holds keys of a node. On a shard, their stored names have a
+// hash tag, which users neither see nor type.
 type server struct {
 	*redis.Client
-	shard  keyname.Shard
-	prefix string // as in directNodes; it may be only the start of the clients' prefix
+	shard  keyname.Shard // zero if the node is not a shard
+	prefix string        // the command's key prefix, which may be only the start of the clients'
 }
 
-// onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i,
-// and returns the first error. Canceling ctx interrupts do.
+// onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i and
+// routeKey, and returns the first error. Canceling ctx interrupts do.
 func (n directNodes) onMasters(ctx context.Context, i int, routeKey string, do func(server) error) error {
 	node := n.all[i]
 	masters, err := n.connector.FindMasters(ctx, node, routeKey)
 	for _, opts := range masters {
 		c := cli.NewClient(opts)
-		// go-redis obeys a context's deadline during a read, but not its cancellation.
+		// Close the client to interrupt a read: go-redis obeys ctx's deadline, but not its
+		// cancellation.
 		stop := context.AfterFunc(ctx, func() { c.Close() })
 		failure := n.connector.Explain(do(server{c, node.Shard, n.prefix}), node.URL, c.Options())
 		stop()
@@ -78,8 +79,9 @@ func (s server) scan(ctx context.Context, cursor uint64, pattern string) (stored
 	}), next, err
 }
 
-// locate returns the names under which keys may be stored. They must start with s.prefix.
-// On a shard, it tries each place where the clients' prefix could end.
+// locate returns the stored names of keys, which must start with s.prefix. Only a shard changes them:
+// its tag follows the clients' prefix, which may be longer than s.prefix. There, locate tries the tag
+// at each possible position, and returns the names that exist.
 func (s server) locate(ctx context.Context, keys ...string) (stored []string, err error) {
 	if !s.shard.IsShard() {
 		return keys, nil

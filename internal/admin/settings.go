@@ -16,8 +16,8 @@ const minTTL = 20 * time.Millisecond
 // zero, leaseTTL supplies the default.
 type clientSettings struct {
 	redlock.Config
-	prefixFromEnv bool
-	warnings      cli.Warnings
+	prefixFromEnv bool         // KeyPrefix came from cli.PrefixEnv
+	warnings      cli.Warnings // about the arguments
 }
 
 // prefix returns KeyPrefix and its origin.
@@ -28,8 +28,9 @@ func (s clientSettings) prefix() cli.Prefix {
 // mode returns the mode that the flags select.
 func (s clientSettings) mode() lockmode.Mode { return lockmode.Of(s.Strict, s.BestEffort) }
 
-// leaseTTL returns the value for Config.TTL. With -strict or -best-effort, the default is
-// the library's, not MaxTTL: a failover is safe only with a margin between the two.
+// leaseTTL returns the value for Config.TTL: -ttl, or by default MaxTTL. With -strict or
+// -best-effort, the default is at most the library's, because a safe failover needs a margin between
+// TTL and MaxTTL.
 func (s clientSettings) leaseTTL() time.Duration {
 	if s.mode().AllowsFailover() {
 		return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL))
@@ -46,23 +47,23 @@ func (s clientSettings) config() redlock.Config {
 
 // reportSettings records in a JSON report which flags were used.
 type reportSettings struct {
-	Nodes         string  `json:"nodes"` // embedded, spawn or remote
-	MaxTTLMS      float64 `json:"max_ttl_ms"`
-	TTLMS         float64 `json:"ttl_ms,omitempty"`          // doctor only
-	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // omitted for the library's default
-	Prefix        string  `json:"prefix,omitempty"`
-	Fenced        bool    `json:"fenced"`
-	Durable       bool    `json:"durable"`
-	Strict        bool    `json:"strict"`
-	Fair          bool    `json:"fair,omitempty"` // doctor only
+	Nodes         string  `json:"nodes"`                     // their kind: embedded, spawn or remote
+	MaxTTLMS      float64 `json:"max_ttl_ms"`                // -max-ttl
+	TTLMS         float64 `json:"ttl_ms,omitempty"`          // the effective -ttl; doctor only
+	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // -node-timeout; omitted for the library's default
+	Prefix        string  `json:"prefix,omitempty"`          // Config.KeyPrefix
+	Fenced        bool    `json:"fenced"`                    // Config.Fenced
+	Durable       bool    `json:"durable"`                   // Config.DurableNodes
+	Strict        bool    `json:"strict"`                    // Config.Strict
+	Fair          bool    `json:"fair,omitempty"`            // Config.Fair; doctor only
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
-	BestEffort        bool `json:"best_effort,omitempty"`
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // Config.AllowUnidentified
+	BestEffort        bool `json:"best_effort,omitempty"`        // Config.BestEffort
 
-	prefixFromEnv bool
+	prefixFromEnv bool // Prefix came from cli.PrefixEnv
 }
 
-// forReport returns the settings for a report on the given kind of nodes.
+// forReport returns the settings as a JSON report shows them. kind is a [cli.NodeSet.Kind].
 func (s clientSettings) forReport(kind string) reportSettings {
 	return reportSettings{
 		Nodes: kind, MaxTTLMS: cli.Millis(s.MaxTTL), NodeTimeoutMS: cli.Millis(s.NodeTimeout),
