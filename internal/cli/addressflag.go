@@ -7,10 +7,9 @@ import (
 	"strings"
 )
 
-// AddressFlag defines a repeatable flag that collects lists of addresses. If the
-// same list is given twice, only the last is kept. Values are not validated
-// here because package flag would print a rejected value, including any
-// password.
+// AddressFlag defines a repeatable flag that collects lists of addresses. If the same list is given
+// twice, only the last is kept. Values are not validated here, because package flag would print a
+// rejected value, including any password.
 func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
 	seen := map[string]bool{}

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// CommaList is the usage text of a flag that takes a comma-separated list.
+// CommaList is the [flag.Flag.Usage] of a flag that takes a comma-separated list.
 //
-// Help comes from files, so a flag's usage text has another purpose here. It says what to
-// do instead of repeating a flag whose values a user may expect to add up. A flag without
-// one is overridden silently, because that is how scripts replace their defaults.
+// Help comes from files, so Usage is never shown as help. If it is set, repeating the flag with
+// another value prints it in a warning. Set it if a user may expect the values to add up. Other flags
+// are overridden silently, because that is how scripts replace their defaults.
 const CommaList = "separate the values with commas"
 
 // Warnings describe arguments that are valid, but probably do not have the intended effect.
@@ -24,13 +24,13 @@ func (w Warnings) Print(c Console) {
 	}
 }
 
-// Args describes the arguments of a command.
+// Args describes what [ParseFlags] found in the arguments of a command.
 type Args struct {
-	Given      map[string]bool // the flags that were given
-	AfterEmpty map[string]bool // those that follow an empty argument
-	Stray      string          // the first of the ignored arguments; see [ParseFlags]
-	Dropped    bool            // an argument had no effect, although it was not empty
-	Warnings   Warnings
+	Given      map[string]bool // the names of the flags that were given
+	AfterEmpty map[string]bool // true for each flag that last appeared after an empty argument
+	Stray      string          // the positional argument after an empty one, at which parsing stopped
+	Dropped    bool            // arguments were ignored, from Stray on or after "--"
+	Warnings   Warnings        // for the caller to print
 
 	values map[string][]string // the distinct values of each flag, in order
 }
@@ -39,8 +39,8 @@ func newArgs() Args {
 	return Args{Given: map[string]bool{}, AfterEmpty: map[string]bool{}, values: map[string][]string{}}
 }
 
-// parse parses the flags at the start of args, and records them in a. It reports whether
-// they ended with "--".
+// parse parses the flags at the start of args, and records them in a. afterEmpty says whether args
+// follow an empty argument. parse reports whether the flags ended with "--".
 func (a *Args) parse(fs *flag.FlagSet, args []string, afterEmpty bool) (terminated bool, err error) {
 	if err := ParseRedacted(fs, args); err != nil {
 		return false, explainParseError(fs, args, err)
@@ -63,8 +63,8 @@ func (a *Args) parse(fs *flag.FlagSet, args []string, afterEmpty bool) (terminat
 	return false, nil
 }
 
-// checkSeparateValue adds a warning if the named flag has taken another flag as its value.
-// The value stays in effect: if it is a prefix, other hosts may lock the same keys.
+// checkSeparateValue adds a warning if the named flag has taken another flag as its value. The value
+// stays in effect, because it may be a key prefix that other hosts use too.
 func (a *Args) checkSeparateValue(fs *flag.FlagSet, name, value string) {
 	if !isFlag(fs, value) {
 		return
@@ -76,7 +76,7 @@ func (a *Args) checkSeparateValue(fs *flag.FlagSet, name, value string) {
 		"check for an empty variable or, if that is intended, write -%[1]s=%[2]s", name, value))
 }
 
-// checkRepeats adds a warning for each flag with a usage text that got several values.
+// checkRepeats adds a warning for each flag that has a Usage and got several values; see [CommaList].
 func (a *Args) checkRepeats(fs *flag.FlagSet) {
 	fs.Visit(func(f *flag.Flag) {
 		values := slices.DeleteFunc(a.values[f.Name], func(v string) bool { return v == "" })

@@ -1,5 +1,8 @@
 // Package cli provides the parts that the command-line programs share: exit statuses,
 // signal handling, flag parsing, and text and JSON output.
+//
+// It also parses -nodes and finds the nodes' masters. A node has one vote. It is a server, a Sentinel
+// group, a Cluster, or a shard: one of the three Cluster slots that the URL option shards=3 uses.
 package cli
 
 import (
@@ -24,11 +27,9 @@ const (
 // CloseTimeout limits the time that a command spends releasing resources at exit.
 const CloseTimeout = 15 * time.Second
 
-// Run calls work with a context that is canceled on the first signal. If work
-// succeeds, Run writes its result as JSON to jsonPath: a file name, "-" for
-// standard output, or "" for no JSON. Run prints any error. It returns
-// ExitUsage for a FlagError, and otherwise the exit status chosen by the status
-// function.
+// Run calls work with a context that is canceled on the first signal. If work succeeds, Run writes
+// its result as JSON to jsonPath: a file name, "-" for standard output, or "" for no JSON. Run prints
+// any error. It returns ExitUsage for a FlagError, and otherwise the result of status.
 func Run[R any](jsonPath string, c Console, work func(ctx context.Context, text io.Writer) (R, error), status func(r R, err error, interrupted bool) int) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

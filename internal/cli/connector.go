@@ -24,9 +24,10 @@ import (
 type Connector struct {
 	Certificates redisaddr.Certificates // for the nodes with TLS
 
-	replyHistories sync.Map // node URL to *redisaddr.Contact
+	replyHistories sync.Map // by node URL, a *redisaddr.Contact: which of its servers have replied
 }
 
+// replyHistory returns the record of which servers of a node have replied, creating it if necessary.
 func (c *Connector) replyHistory(nodeURL string) *redisaddr.Contact {
 	history, _ := c.replyHistories.LoadOrStore(nodeURL, new(redisaddr.Contact))
 	return history.(*redisaddr.Contact)
@@ -36,8 +37,8 @@ func (c *Connector) replyHistory(nodeURL string) *redisaddr.Contact {
 // describes. It returns nil if err is nil.
 func (c *Connector) Explain(err error, nodeURL string, opts *redis.Options) error {
 	history, advice := c.replyHistory(nodeURL), TLSAdvice(err)
-	// With TLS 1.3, a server rejects a client after the handshake, and a failed write
-	// hides the alert.
+	// With TLS 1.3, a server rejects a client after the handshake, and a failed write hides the
+	// alert. So suggest a client certificate if a write fails before the server has ever replied.
 	call, ok := errors.AsType[*os.SyscallError](err)
 	if ok && call.Syscall == "write" && opts.TLSConfig != nil && !history.Answered(opts.Addr) {
 		advice = clientCertificateHint
@@ -48,10 +49,10 @@ func (c *Connector) Explain(err error, nodeURL string, opts *redis.Options) erro
 	return history.ExplainTLS(err, opts)
 }
 
-// FindMasters returns the options for the servers that hold the keys of n. For a single
-// server, it does not connect. For a Sentinel group or a shard, it returns the current
-// master. For a whole Cluster, it returns the master of key, or all masters if key is
-// empty. Errors never contain a password.
+// FindMasters returns the options for the servers that hold the keys of n. For a single server, it
+// does not connect. For a Sentinel group or a shard, it returns the current master. For a whole
+// Cluster, it returns the master of key, or all masters if key is empty. Errors never contain a
+// password.
 func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*redis.Options, error) {
 	nodeURL := n.URL
 	var master redis.Options // without an address
@@ -104,11 +105,11 @@ func NewClient(opts *redis.Options) *redis.Client {
 	return redis.NewClient(&o)
 }
 
-// lookupTimeout limits the search for a group's masters.
+// lookupTimeout limits the search for the masters of a Sentinel group or Cluster.
 const lookupTimeout = 10 * time.Second
 
-// queryAny calls query for all addrs concurrently, so that a server that hangs causes no
-// delay, and returns the first successful result.
+// queryAny calls query with a client for each of addrs, and returns the first successful result. The
+// calls are concurrent, so that a server that hangs causes no delay.
 func (c *Connector) queryAny(ctx context.Context, nodeURL string, opts redis.Options, addrs []string, query func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
 	type answer struct {
 		masters []string
@@ -147,8 +148,8 @@ func (c *Connector) queryAny(ctx context.Context, nodeURL string, opts redis.Opt
 	return nil, failure
 }
 
-// queryCluster returns the address of the master of shard, or else of key, or of all masters
-// if key is empty too.
+// queryCluster returns the addresses of masters, as the Cluster member c reports them. It returns the
+// master of shard if that is set, otherwise the master of key, or all masters if key is empty too.
 func queryCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key string) (masters []string, err error) {
 	own := c.Options().Addr
 	if key != "" && !shard.IsShard() {
@@ -177,8 +178,8 @@ func queryCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key
 // defaultDialTimeout is go-redis' default for DialTimeout.
 const defaultDialTimeout = 5 * time.Second
 
-// memberDialer returns a dialer for the servers of a group with these options. Like a
-// Locker, it accepts a certificate for the URL's first host or for the server's own.
+// memberDialer returns a TLS dialer for the servers of a Sentinel group or Cluster, or nil without
+// TLS. Like a Locker, it accepts a certificate for the URL's first host or for the server's own.
 func memberDialer(opts redis.Options) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	if opts.TLSConfig == nil {
 		return nil

@@ -19,10 +19,9 @@ type Console struct {
 	Signals        <-chan os.Signal // delivers interrupts; may be nil
 }
 
-// NewConsole returns the console of this process and installs its signal handlers.
-// SIGINT, SIGTERM, SIGHUP and a closed output pipe all count as interrupts. It also
-// disables the go-redis log, which would duplicate the errors that commands report.
-// Call it only once.
+// NewConsole returns the console of this process and installs its signal handlers. SIGINT, SIGTERM,
+// SIGHUP and a closed output pipe all count as interrupts. It also disables the go-redis log, which
+// would duplicate the errors that commands report. Call it only once.
 func NewConsole(program string) Console {
 	logging.Disable()
 	signals := make(chan os.Signal, 2)
@@ -30,10 +29,9 @@ func NewConsole(program string) Console {
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	// Connections to dead nodes also raise SIGPIPE, so detect a closed output
-	// pipe from write errors instead. Turn only the first such error into a
-	// signal, because a second signal would make the program exit without
-	// cleaning up.
+	// Connections to dead nodes also raise SIGPIPE, so detect a closed output pipe from write errors
+	// instead. Turn only the first such error into a signal, because a second signal would make the
+	// program exit without cleaning up.
 	signal.Ignore(syscall.SIGPIPE)
 	brokenPipe := make(chan os.Signal, 1)
 	go func() { signals <- <-brokenPipe }()
@@ -43,8 +41,8 @@ func NewConsole(program string) Console {
 // pipeWriter writes to a file. If the file is a pipe whose reader has closed
 // it, pipeWriter sends SIGPIPE on the brokenPipe channel.
 type pipeWriter struct {
-	to         *os.File
-	brokenPipe chan<- os.Signal
+	to         *os.File         // standard output or standard error
+	brokenPipe chan<- os.Signal // gets SIGPIPE when a write fails with EPIPE
 }
 
 func (o pipeWriter) Write(p []byte) (int, error) {
@@ -75,8 +73,8 @@ func (c Console) openOutputs(name string) (text io.Writer, object io.WriteCloser
 // replaces unprintable characters.
 func (c Console) Progress() io.Writer { return wrapWriter{c.Stderr} }
 
-// warn prints a warning to c.Stderr. It does not wrap the text, because that could split a
-// value. A warning that nobody reads does not interrupt the command.
+// warn prints a warning to c.Stderr. It does not wrap the text, because that could split a value. It
+// bypasses pipeWriter, so that a closed pipe does not interrupt the command for a mere warning.
 func (c Console) warn(text string) {
 	w := c.Stderr
 	if pipe, ok := w.(pipeWriter); ok {

@@ -35,6 +35,7 @@ func ParseFlagsLoosely(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, true)
 }
 
+// parseFlags implements [ParseFlags] or, with mayIgnoreFlags, [ParseFlagsLoosely].
 func parseFlags(fs *flag.FlagSet, args []string, mayIgnoreFlags bool) (Args, error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
 	a := newArgs()
@@ -76,9 +77,9 @@ func skipEmpty(args []string) []string {
 	return args
 }
 
-// ParseFlagsAndKey parses flags before and after one positional argument, and returns that
-// argument. ok is false if there is not exactly one. Empty arguments count, because the key
-// may be the one that is missing.
+// ParseFlagsAndKey parses flags before and after one positional argument, and returns that argument.
+// ok is false if there is not exactly one. Unlike ParseFlags, it counts an empty argument as
+// positional, because that may be an unset variable that should have held the key.
 func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, warnings Warnings, err error) {
 	fs.SetOutput(io.Discard)
 	a := newArgs()
@@ -108,7 +109,7 @@ func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, war
 // ErrDetachedBool marks the error for arguments such as "-fair true".
 var ErrDetachedBool = errors.New("takes no separate value")
 
-// checkDetachedBool returns an error if [detachedBool] finds a flag.
+// checkDetachedBool returns an error if a boolean flag has a separate value, as in "-fair true".
 func checkDetachedBool(fs *flag.FlagSet, args []string) error {
 	f, value := detachedBool(fs, args)
 	switch {
@@ -198,9 +199,9 @@ func parseDuration(text string) (time.Duration, error) {
 	return time.ParseDuration(text)
 }
 
-// CheckFraction checks a duration flag that is limited to a fraction of another
-// flag. It returns an error if value exceeds limit. The other arguments are
-// used only in the error message. For example, to limit -hold to half of -ttl:
+// CheckFraction checks a duration flag that is limited to a fraction of another flag. It returns an
+// error if value exceeds limit. The other arguments are used only in the error message. For example,
+// to limit -hold to half of -ttl:
 //
 //	CheckFraction("hold", hold, "half", "ttl", ttl, ttl/2)
 func CheckFraction(name string, value time.Duration, part string, of string, whole, limit time.Duration) error {

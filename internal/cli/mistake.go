@@ -9,22 +9,21 @@ import (
 	"strings"
 )
 
-// nodesAdvice answers the flags with which redis-cli describes a server. It asks for all nodes,
-// because a lock on one of several excludes no other client.
+// nodesAdvice is printed for a flag with which redis-cli describes a server, such as -p. It asks for
+// all nodes, because a lock on one of several excludes no other client.
 const nodesAdvice = "the host, port, password and database belong in -nodes, as in -nodes redis://:PASSWORD@HOST:PORT/0; " +
 	"list all nodes, separated by commas"
 
-// A helpWordError is a request for help by -h, followed by a word. Unless the word is a help
-// topic, it is probably a host, as for redis-cli. The message omits it, because it may
-// contain a password.
-type helpWordError struct{ word string }
+// A helpWordError reports that -h was followed by a word. Unless the word is a help topic, it is
+// probably a host, as for redis-cli. The message omits it, because it may contain a password.
+type helpWordError struct{ word string } // the argument after -h
 
 func (helpWordError) Error() string {
 	return "flag -h prints the help and takes no value: " + nodesAdvice
 }
 
-// checkHelp returns a helpWordError if args start with -h and a word, and otherwise
-// [flag.ErrHelp].
+// checkHelp returns the error for args, which start with a help flag: a helpWordError if that is -h
+// followed by a word, and otherwise [flag.ErrHelp].
 func checkHelp(args []string) error {
 	name, word, _ := splitFlag(args[0])
 	if _, err := strconv.ParseBool(word); err == nil { // -h=true

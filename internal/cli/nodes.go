@@ -30,7 +30,7 @@ type NodeSet struct {
 	Kind    string   // one of the Kind constants
 	Count   int      // number of nodes; a URL with shards=3 has three
 	URLs    []string // remote nodes only; may contain passwords
-	Project string   // Docker Compose project
+	Project string   // the Docker Compose project, for KindCompose
 	fromEnv bool     // the addresses came from NodesEnv
 
 	Certificates redisaddr.Certificates // for the URLs with TLS; set by TLSFlags.Load
@@ -52,9 +52,9 @@ func (s NodeSet) source() string {
 	return "flag -nodes"
 }
 
-// ParseNodes parses the values of the repeatable -nodes flag. If the last value
-// is embedded:N or spawn:N, it overrides the others. Otherwise such values are
-// ignored and all address lists are combined. Errors never contain a password.
+// ParseNodes parses the values of the repeatable -nodes flag. If the last value is embedded:N or
+// spawn:N, it overrides the others. Otherwise such values are ignored and all address lists are
+// combined. Errors never contain a password.
 func ParseNodes(values ...string) (NodeSet, error) {
 	const want = "want embedded:N, spawn:N, or URLs"
 	if len(values) == 0 {
@@ -92,7 +92,8 @@ func parseLocalSet(text string) (NodeSet, error) {
 	return NodeSet{Kind: kind, Count: n}, nil
 }
 
-// parseRemoteSet combines the address lists among values.
+// parseRemoteSet combines the address lists among values. It replaces "env" with the list in
+// NodesEnv.
 func parseRemoteSet(values []string) (NodeSet, error) {
 	lists := slices.DeleteFunc(slices.Clone(values), isLocalSet)
 	if i := slices.IndexFunc(lists, func(list string) bool { return strings.TrimSpace(list) == envValue }); i >= 0 {
@@ -113,15 +114,15 @@ func readNodesEnv() (string, error) {
 		return "", errors.New(NodesEnv + " has no addresses: set it to those of all your nodes, and export it")
 	}
 	if _, err := redisaddr.URLs(list); err != nil {
-		return "", fmt.Errorf("%s: %v", NodesEnv, err) // not wrapped, because the flag's other values do not apply
+		return "", fmt.Errorf("%s: %v", NodesEnv, err) // not %w, or ParseNodes would suggest embedded:N and spawn:N
 	}
 	return list, nil
 }
 
-// A Node is what has one vote: all that a URL describes, or one shard of it.
+// A Node has one vote. It is the server, Sentinel group or Cluster that a URL names, or one shard.
 type Node struct {
-	URL   string // may contain a password
-	Shard keyname.Shard
+	URL   string        // may contain a password
+	Shard keyname.Shard // zero unless the URL has shards=3
 }
 
 // String returns the node's name for display.
@@ -166,9 +167,8 @@ func RedactURL(nodeURL string) string {
 	return u.Redacted()
 }
 
-// ParseRemoteNodes is like ParseNodes but accepts only addresses, and reads NodesEnv
-// if values is empty. It rejects duplicates, which would be counted twice toward the
-// quorum.
+// ParseRemoteNodes is like ParseNodes but accepts only addresses, and reads NodesEnv if values is
+// empty. It rejects duplicates, which would be counted twice toward the quorum.
 func ParseRemoteNodes(values []string) (NodeSet, error) {
 	fromEnv := len(values) == 0
 	if list := os.Getenv(NodesEnv); fromEnv && strings.TrimSpace(list) != "" {

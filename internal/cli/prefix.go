@@ -18,8 +18,8 @@ const PrefixEnv = "REDLOCK_PREFIX"
 
 // A Prefix is a key prefix and its origin.
 type Prefix struct {
-	Text    string
-	FromEnv bool // Text came from PrefixEnv, and is not empty
+	Text    string // the value for Config.KeyPrefix
+	FromEnv bool   // Text came from PrefixEnv, and is not empty
 }
 
 // PrefixFlag defines the -prefix flag, whose default is the value of [PrefixEnv].
@@ -46,7 +46,7 @@ func (p Prefix) Setting() string {
 // String describes p for a message, as in `prefix "lock:" from REDLOCK_PREFIX`.
 func (p Prefix) String() string { return fmt.Sprintf("prefix %+q from %s", p.Text, p.Setting()) }
 
-// TaggedExample shows how to replace p with a prefix that has a hash tag.
+// TaggedExample returns an example, for messages, of setting p's flag or variable to a hash tag.
 func (p Prefix) TaggedExample() string {
 	if p.FromEnv {
 		return PrefixEnv + "='{locks}:'"
@@ -92,7 +92,8 @@ func isInvisible(r rune) bool {
 	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
-// CheckPrefix returns an error if s cannot be used with p.
+// CheckPrefix returns an error if p lacks the hash tag that a Cluster without shards=3 requires, or
+// if CheckShardPrefix rejects p.
 func (s NodeSet) CheckPrefix(p Prefix) error {
 	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
 	if i < 0 || keyname.HasHashTag(p.Text) {
@@ -103,7 +104,7 @@ func (s NodeSet) CheckPrefix(p Prefix) error {
 		p.source(), i+1, p.TaggedExample())
 }
 
-// CheckShardPrefix is like CheckPrefix, but does not require a hash tag.
+// CheckShardPrefix returns an error if s has shards and p contains "{", which would break their tags.
 func (s NodeSet) CheckShardPrefix(p Prefix) error {
 	if keyname.CanPrecedeTag(p.Text) || !s.HasShards() {
 		return nil

@@ -16,10 +16,10 @@ type Command func(args []string, c Console) (status int, err error)
 
 // A Program is a set of subcommands. It adds the help command.
 type Program struct {
-	Commands map[string]Command        // must include "version"; commands without help are hidden
+	Commands map[string]Command        // by name; must include "version"; those without help are hidden
 	Default  string                    // runs if the arguments name no command; if empty, that is an error
 	Topics   []string                  // help topics other than commands
-	Help     func(topic string) string // returns "" for an unknown topic
+	Help     func(topic string) string // returns a topic's help text, or "" for an unknown topic
 }
 
 // Run runs the command that args select, and returns the exit status.
@@ -27,7 +27,7 @@ func (p Program) Run(args []string, c Console) int {
 	if rest := skipEmpty(args); len(rest) < len(args) {
 		args = rest
 		if len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
-			args = slices.Insert(slices.Clone(rest), 1, "") // the command may refuse it
+			args = slices.Insert(slices.Clone(rest), 1, "") // pass an empty argument on: the command may reject it
 		}
 	}
 	name, all := p.Default, args

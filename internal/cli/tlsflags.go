@@ -16,7 +16,7 @@ import (
 
 // TLSFlags holds the flags -cacert, -cert and -key.
 type TLSFlags struct {
-	cacert, cert, key pemFlag
+	cacert, cert, key pemFlag // the CA certificates, the client's certificate, and its private key
 }
 
 // DefineTLSFlags defines the flags in fs.
@@ -53,7 +53,7 @@ func (f *TLSFlags) Load(set *NodeSet) (err error) {
 	return err
 }
 
-// readPair returns the client's certificate and its key.
+// readPair returns the client's certificate and key as PEM. Without -key, both come from -cert.
 func (f *TLSFlags) readPair() (cert, key string, err error) {
 	if cert, err = f.cert.readCertificates(); err != nil {
 		return "", "", err
@@ -80,7 +80,7 @@ func (f *TLSFlags) readPair() (cert, key string, err error) {
 // A pemFlag is a flag that names a PEM file.
 type pemFlag struct {
 	givenName string // the flag's name, or "" if it was not given
-	file      string
+	file      string // the flag's value, a file name
 }
 
 // define defines the flag. Files are not read here, because package flag would print a

@@ -17,13 +17,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 )
 
-// A TLSNode is a node of real servers that accept only TLS, with a private CA.
+// A TLSNode is a real server, Sentinel group or Cluster that accepts only TLS, with a private CA.
 type TLSNode struct {
 	URL               string // has a query, so options can be appended with &
 	CACert, Cert, Key string // files for the flags of those names
 
-	config  *tls.Config
-	members []*redisproc.Server
+	config  *tls.Config         // for clients; trusts the private CA
+	members []*redisproc.Server // the servers that hold keys
 }
 
 // ForEachTLSKind runs f as a subtest for each kind of node that StartTLS can start. With
@@ -39,7 +39,7 @@ func ForEachTLSKind(t *testing.T, f func(t *testing.T, kind string)) {
 	}
 }
 
-// StartTLS starts a node of the given kind. It does not require client certificates.
+// StartTLS starts a "server", "sentinel" or "cluster" node that requires no client certificates.
 func StartTLS(t *testing.T, kind string) TLSNode {
 	t.Helper()
 	RequireStrict(t)
@@ -87,9 +87,9 @@ func (n TLSNode) Configure(t *testing.T, name, value string) {
 	}
 }
 
-// Front relays connections from a new port on the loopback address ip to addr, a server
-// of n. It requires a client certificate from n's CA, and presents the one in the given
-// files. It returns its address, or skips the test if the system lacks ip.
+// Front starts a TLS proxy for addr, a server of n, on a new port of the loopback address ip. The
+// proxy requires a client certificate from n's CA, and presents the one in the given files. Front
+// returns the proxy's address, or skips the test if the system lacks ip.
 func (n TLSNode) Front(t *testing.T, ip, addr, certFile, keyFile string) string {
 	t.Helper()
 	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
