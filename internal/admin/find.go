@@ -37,7 +37,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 		l.Nodes[i].Node = set.all[i].String()
 		visit := func(k storedKey) {
 			id := lockID{key: k.key, kind: k.kind()}
-			if id.kind != keyReaders && (all || id.kind != keyOther) { // do not split readers by value: rosters differ by node
+			if id.kind != keyReaders && (all || id.kind != keyOther) { // rosters differ by node, so ignore their values
 				id.sum = sha256.Sum256([]byte(k.value))
 			}
 			mu.Lock()

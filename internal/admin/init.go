@@ -31,9 +31,9 @@ type initSettings struct {
 // An initResult is the result of the init command. Its JSON field names are stable;
 // new fields may be added.
 type initResult struct {
-	Checked       time.Time      `json:"checked"` // when the command finished
-	Settings      reportSettings `json:"settings"`
-	Nodes         []initNode     `json:"nodes"`
+	Checked       time.Time      `json:"checked"`               // when the command finished
+	Settings      reportSettings `json:"settings"`              // the flags that init used
+	Nodes         []initNode     `json:"nodes"`                 // the state of each node afterwards
 	Voters        int            `json:"voters"`                // number of nodes that vote now
 	Quorum        int            `json:"quorum"`                // number of votes that a lock needs
 	QuorumMayVote bool           `json:"quorum_may_vote"`       // Voters reaches Quorum
@@ -44,7 +44,7 @@ type initResult struct {
 // An initNode is the state of a node after the init command.
 type initNode struct {
 	Node            string                  `json:"node"`                    // the node's name
-	Marker          string                  `json:"marker"`                  // markerWritten, markerKept or markerOutdated
+	Marker          string                  `json:"marker"`                  // "written", "kept" or "outdated"
 	Votes           bool                    `json:"votes"`                   // it counts toward the quorum now
 	QuarantinedS    float64                 `json:"quarantined_s,omitempty"` // seconds until it votes, if known
 	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"`
@@ -110,9 +110,9 @@ func Init(args []string, c cli.Console) (int, error) {
 // A bestEffortInit is the result of init -best-effort. It omits the fields of initResult
 // that only the nodes could supply.
 type bestEffortInit struct {
-	Checked  time.Time      `json:"checked"` // when the command ran
-	Settings reportSettings `json:"settings"`
-	Nodes    []initNode     `json:"nodes"` // always empty
+	Checked  time.Time      `json:"checked"`  // when the command ran
+	Settings reportSettings `json:"settings"` // the flags that init used
+	Nodes    []initNode     `json:"nodes"`    // always empty
 }
 
 // runBestEffort reports that there is nothing to write, and returns the exit status.

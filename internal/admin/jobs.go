@@ -12,10 +12,10 @@ import (
 
 // A foundJob holds the records of a job that the nodes store. Start or Success may be nil, not both.
 type foundJob struct {
-	Key       string       `json:"key"`        // the job's key, with its prefix
-	QuotedKey string       `json:"quoted_key"` // Key, quoted for a shell
-	Start     *foundRecord `json:"last_start,omitempty"`
-	Success   *foundRecord `json:"last_success,omitempty"`
+	Key       string       `json:"key"`                    // the job's key, with its prefix
+	QuotedKey string       `json:"quoted_key"`             // Key, quoted for a shell
+	Start     *foundRecord `json:"last_start,omitempty"`   // nil if no node has this record
+	Success   *foundRecord `json:"last_success,omitempty"` // nil if no node has this record
 }
 
 // A foundRecord is the latest start or success of a job.

@@ -47,7 +47,7 @@ type foundLock struct {
 	Readers []foundReader `json:"readers,omitempty"` // the shared leases, sorted by name
 	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
 
-	kind      keyKind
+	kind      keyKind               // of the copies; keyQueue if the key has only waiters
 	prefixLen int                   // length of the holder's key prefix; known only on shards
 	token     string                // the lock token; set for keyLease and keyForeign
 	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice

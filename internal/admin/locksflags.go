@@ -12,12 +12,12 @@ import (
 // lockSettings holds the arguments of the locks and free commands.
 type lockSettings struct {
 	nodes  directNodes // from -nodes or the environment
-	prefix cli.Prefix
-	all    bool   // locks -all: also list keys that are not recognized as locks
-	match  string // locks -match: a glob for the keys to list
-	json   string // locks -json: a file name, "-" for stdout, "" for none
-	key    string // the argument of free: the lock or job to release
-	yes    bool   // free -yes: do not ask for confirmation
+	prefix cli.Prefix  // the key prefix, from -prefix or the environment
+	all    bool        // locks -all: also list keys that are not recognized as locks
+	match  string      // locks -match: a glob for the keys to list
+	json   string      // locks -json: a file name, "-" for stdout, "" for none
+	key    string      // the argument of free: the lock or job to release
+	yes    bool        // free -yes: do not ask for confirmation
 
 	warnings cli.Warnings // about the arguments
 }

@@ -92,8 +92,7 @@ func (e FlagError) Error() string { return e.Err.Error() }
 // Unwrap returns e.Err.
 func (e FlagError) Unwrap() error { return e.Err }
 
-// CreateFile creates the named file. option is the flag that supplied the name,
-// for use in error messages. Errors are of type FlagError.
+// CreateFile creates the file that the flag named option has supplied. Errors are of type FlagError.
 func CreateFile(option, name string) (*os.File, error) {
 	f, err := os.Create(name)
 	if err != nil {

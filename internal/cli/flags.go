@@ -29,7 +29,7 @@ func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, false)
 }
 
-// ParseFlagsLoosely is like [ParseFlags], but the ignored arguments may contain flags. It is
+// ParseFlagsLoosely is like [ParseFlags], but the arguments that it ignores may contain flags. It is
 // for commands that only show information.
 func ParseFlagsLoosely(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, true)

@@ -16,7 +16,7 @@ const nodesAdvice = "the host, port, password and database belong in -nodes, as 
 
 // A helpWordError reports that -h was followed by a word. Unless the word is a help topic, it is
 // probably a host, as for redis-cli. The message omits it, because it may contain a password.
-type helpWordError struct{ word string } // the argument after -h
+type helpWordError struct{ word string }
 
 func (helpWordError) Error() string {
 	return "flag -h prints the help and takes no value: " + nodesAdvice

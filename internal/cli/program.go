@@ -74,6 +74,7 @@ func (p Program) Run(args []string, c Console) int {
 	return status
 }
 
+// printHelp is the help command: it prints the help for the topic in args, or else the general help.
 func (p Program) printHelp(args []string, c Console) (int, error) {
 	args, err := cutModeFlags(args)
 	if err != nil {
