@@ -58,7 +58,7 @@ func (r *renewals) failures() (int64, string) {
 
 // openHolder returns one warmed-up locker for leases of t.TTL. The caller must
 // close the returned lockers, even on error.
-func (t task) openHolder(ctx context.Context, lock peer.Lock, trace peer.Trace) ([]peer.Locker, error) {
+func (t task) openHolder(ctx context.Context, lock peer.Library, trace peer.Trace) ([]peer.Locker, error) {
 	t.Site.TTL, t.Site.Trace = t.TTL, trace
 	l, err := lock.Open(t.Site)
 	if err != nil {
@@ -70,7 +70,7 @@ func (t task) openHolder(ctx context.Context, lock peer.Lock, trace peer.Trace) 
 
 // keepAlive acquires t.Leases leases, one per worker, and measures their
 // renewal. The caller must close the returned lockers, even on error.
-func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers []peer.Locker, f figures, err error) {
+func (t task) keepAlive(ctx context.Context, lock peer.Library, m meter) (lockers []peer.Locker, f figures, err error) {
 	r := &renewals{last: make(map[string]time.Time, t.Leases)}
 	if lockers, err = t.openHolder(ctx, lock, peer.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}); err != nil {
 		return lockers, f, err

@@ -26,7 +26,7 @@ type compareSettings struct {
 	durable bool   // nodes lose no data in a restart
 	json    string // a file name, "-" for stdout, "" for none
 	modes   []string
-	peers   []peer.Lock
+	peers   []peer.Library
 	named   bool  // peers were chosen with -with
 	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
@@ -127,7 +127,7 @@ func (s *compareSettings) checkNodeKind(named bool) error {
 		"or, if a rare second holder does no harm, with run -best-effort"); err != nil {
 		return err
 	}
-	if s.nodes.Kind == cli.KindRemote && slices.ContainsFunc(s.peers, func(l peer.Lock) bool { return l.Name == peer.StrictName }) {
+	if s.nodes.Kind == cli.KindRemote && slices.ContainsFunc(s.peers, func(l peer.Library) bool { return l.Name == peer.StrictName }) {
 		return fmt.Errorf("flag -with: %s requires servers started by this program: use -nodes spawn:5; "+
 			"to measure the cost of Strict on your servers, use the run command with and without -strict", peer.StrictName)
 	}

@@ -31,7 +31,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		AllowUnidentified: c.allowUnidentified,
 	}}
 	for _, l := range c.peers {
-		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: peer.Version(l.Module)})
+		r.Rivals = append(r.Rivals, contestant{Library: l, Version: peer.Version(l.Module)})
 	}
 	found, err := c.awaitNodes(ctx)
 	if err != nil {

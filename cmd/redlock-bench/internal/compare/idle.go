@@ -18,7 +18,7 @@ const idleWorkers = 256
 // holdIdle acquires t.Leases leases, measures the CPU use of this process while
 // it only holds them, and releases them. The caller must close the returned
 // lockers, even on error.
-func (t task) holdIdle(ctx context.Context, lock peer.Lock) (lockers []peer.Locker, f figures, err error) {
+func (t task) holdIdle(ctx context.Context, lock peer.Library) (lockers []peer.Locker, f figures, err error) {
 	var lost atomic.Int64
 	if lockers, err = t.openHolder(ctx, lock, peer.Trace{Lost: func() { lost.Add(1) }}); err != nil {
 		return lockers, f, err

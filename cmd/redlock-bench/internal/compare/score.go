@@ -41,7 +41,7 @@ type comparisonSettings struct {
 
 // A contestant is a benchmarked library and its version.
 type contestant struct {
-	peer.Lock
+	peer.Library
 	Version string `json:"version"`
 }
 

@@ -58,7 +58,7 @@ func (s compareSettings) waiting() (all []scenario) {
 		}
 		if w.stopped > 0 {
 			sc.Title += fmt.Sprintf(", %d nodes hang", w.stopped)
-			sc.subjects = s.who(modeWaiting, func(l peer.Lock) bool { return !l.Single })
+			sc.subjects = s.who(modeWaiting, func(l peer.Library) bool { return !l.Single })
 		}
 		all = append(all, sc)
 	}

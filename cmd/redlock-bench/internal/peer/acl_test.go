@@ -11,7 +11,7 @@ import (
 )
 
 // restrictedSite starts a server whose user has only the grants that l declares.
-func restrictedSite(t *testing.T, l Lock) (*redisproc.TestServer, Site) {
+func restrictedSite(t *testing.T, l Library) (*redisproc.TestServer, Site) {
 	s := redisproc.StartForTest(t, redisproc.Options{})
 	s.Do("acl", "setuser", "bench", "on", ">secret", "~test:*", "+set", "+get", "+mget", "+del", "+pttl", "+pexpire", "+eval", "+evalsha")
 	for _, command := range l.Commands {
@@ -22,10 +22,10 @@ func restrictedSite(t *testing.T, l Lock) (*redisproc.TestServer, Site) {
 
 func TestCommandsSufficeForHandover(t *testing.T) {
 	// rueidislock's defaults use the same commands, but can hang on a busy machine.
-	for _, l := range []Lock{redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock} {
+	for _, l := range []Library{redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary} {
 		t.Run(l.Name, func(t *testing.T) {
 			s, site := restrictedSite(t, l)
-			if l.Name == rueidisLock.Name && redisproc.MajorVersion(t) < 7 {
+			if l.Name == rueidisLibrary.Name && redisproc.MajorVersion(t) < 7 {
 				t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 			}
 			holder, waiter := open(t, l, site), open(t, l, site)
@@ -40,7 +40,7 @@ func TestCommandsSufficeForHandover(t *testing.T) {
 			if _, err := waiter.Acquire(short, "k"); err == nil {
 				t.Error("a second client acquired a held lock")
 			}
-			if l.Name == rueidisLock.Name && !testing.Short() {
+			if l.Name == rueidisLibrary.Name && !testing.Short() {
 				poll.Until(t, "a renewal", func() bool { return s.Calls("pexpireat") > 0 })
 			}
 			if err := lease.Release(ctx); err != nil {

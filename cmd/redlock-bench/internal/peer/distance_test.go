@@ -22,7 +22,7 @@ import (
 //	go test ./cmd/redlock-bench/internal/peer -run '^$' -bench Arrivals -benchtime 1x
 func BenchmarkArrivals(b *testing.B) {
 	sharpenTimers(b)
-	peers := map[int][]Lock{1: {redislockLock}, 3: {redsyncLock, redsyncFailFastLock}}
+	peers := map[int][]Library{1: {redislockLibrary}, 3: {redsyncLibrary, redsyncFailFastLibrary}}
 	for _, nodes := range []int{1, 3} {
 		for _, millis := range []int{2, 5, 20, 70} {
 			for _, rate := range []int{200, 1000} {
@@ -36,12 +36,12 @@ func BenchmarkArrivals(b *testing.B) {
 }
 
 // compareArrivals reports the percentiles of quorumlock and of the best of peers.
-func compareArrivals(b *testing.B, urls []string, peers []Lock, rate int) {
+func compareArrivals(b *testing.B, urls []string, peers []Library, rate int) {
 	const (
 		rounds   = 3
 		poolSize = 256 // the highest load has 140 concurrent calls on average
 	)
-	latencies := alternateArrivals(b, urls, append([]Lock{quorumLock}, peers...), poolSize, rate, rounds)
+	latencies := alternateArrivals(b, urls, append([]Library{quorumlockLibrary}, peers...), poolSize, rate, rounds)
 	for _, percent := range []int{50, 90} {
 		var millis []float64
 		for _, all := range latencies {
@@ -56,7 +56,7 @@ func compareArrivals(b *testing.B, urls []string, peers []Lock, rate int) {
 
 // alternateArrivals gives locks the same arrivals in alternating rounds, and returns the
 // sorted latencies of each. The first must be quorumlock; the others get pools of poolSize.
-func alternateArrivals(b *testing.B, urls []string, locks []Lock, poolSize, rate, rounds int) [][]time.Duration {
+func alternateArrivals(b *testing.B, urls []string, locks []Library, poolSize, rate, rounds int) [][]time.Duration {
 	var pooled []string
 	for _, url := range urls {
 		pooled = append(pooled, fmt.Sprint(url, "?pool_size=", poolSize))
@@ -105,7 +105,7 @@ func BenchmarkWorkers(b *testing.B) {
 	for _, roundTrip := range []time.Duration{0, 2 * time.Millisecond, 10 * time.Millisecond} {
 		for _, workers := range []int{1, 64, 1024} {
 			b.Run(fmt.Sprintf("rtt=%v/workers=%d", roundTrip, workers), func(b *testing.B) {
-				l := openWarm(b, quorumLock, startDistantNodes(b, 3, roundTrip), workers)
+				l := openWarm(b, quorumlockLibrary, startDistantNodes(b, 3, roundTrip), workers)
 				var locks atomic.Int64
 				var running sync.WaitGroup
 				begun := time.Now()
@@ -145,7 +145,7 @@ func startDistantNodes(b *testing.B, n int, roundTrip time.Duration) (urls []str
 
 // openWarm returns a client that has served the given number of concurrent calls, so that
 // it has opened its connections and loaded its scripts.
-func openWarm(b *testing.B, lock Lock, urls []string, calls int) Locker {
+func openWarm(b *testing.B, lock Library, urls []string, calls int) Locker {
 	// redsync derives its timeout from the TTL, and a burst of handshakes needs a long one.
 	l, err := lock.Open(Site{URLs: urls, Fresh: true, TTL: 30 * time.Second})
 	if err != nil {

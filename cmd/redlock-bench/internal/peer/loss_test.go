@@ -14,7 +14,7 @@ import (
 //	sh .ci/loss
 func BenchmarkLoss(b *testing.B) {
 	sharpenTimers(b)
-	locks := map[int][]Lock{1: {quorumLock, redsyncLock, redislockLock}, 3: {quorumLock, redsyncLock, redsyncFailFastLock}}
+	locks := map[int][]Library{1: {quorumlockLibrary, redsyncLibrary, redislockLibrary}, 3: {quorumlockLibrary, redsyncLibrary, redsyncFailFastLibrary}}
 	for _, nodes := range []int{1, 3} {
 		for _, rate := range []int{200, 1000} {
 			b.Run(fmt.Sprintf("nodes=%d/rate=%d", nodes, rate), func(b *testing.B) {

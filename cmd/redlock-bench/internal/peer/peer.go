@@ -1,7 +1,7 @@
 // Package peer adapts the benchmarked lock libraries, including quorumlock, to
 // a common interface. Each library runs as it would in an application: with its
 // own connections, no extra layers, and its defaults except as noted in
-// [Lock.Setup].
+// [Library.Setup].
 package peer
 
 import (
@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// A Lock describes a lock library and its configuration. Its JSON field names
+// A Library describes a lock library and its configuration. Its JSON field names
 // are stable.
-type Lock struct {
+type Library struct {
 	Name   string `json:"name"`   // identifier used in flags and JSON
 	Title  string `json:"title"`  // display name
 	Module string `json:"module"` // Go module whose version is reported
@@ -36,21 +36,21 @@ type Lock struct {
 	open   func(Site) (Locker, error)
 }
 
-// A Site specifies the nodes and settings with which to open a [Lock].
+// A Site specifies the nodes and settings with which to open a [Library].
 type Site struct {
 	URLs   []string      // one URL per node
 	Prefix string        // prepended to every key
 	Lead   time.Duration // how far a node's timers may run ahead
-	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup. quorumlock's MaxTTL is raised to it if necessary
+	TTL    time.Duration // lock TTL; if zero, the default listed in Library.Setup. quorumlock's MaxTTL is raised to it if necessary
 	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
-	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
+	Trace  Trace         `json:"-"` // used only if Library.Renews is true
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
 
 	PoolSize int   // connections per node that redsync and redislock open in advance; if zero, go-redis's default pool
 	Down     []int // indexes of the nodes that are known to be unavailable
 
-	NodeTimeout       time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
+	NodeTimeout       time.Duration // used only by quorumlock; if zero, the default listed in Library.Setup
 	AllowUnidentified bool          // used only by quorumlock
 }
 
@@ -99,7 +99,7 @@ type Known interface {
 
 // Open returns a client for the nodes of s, or for only the first node if
 // l.Single is true. The caller must close the client.
-func (l Lock) Open(s Site) (Locker, error) {
+func (l Library) Open(s Site) (Locker, error) {
 	if l.Single {
 		s.URLs = s.URLs[:1]
 	}
@@ -121,15 +121,15 @@ func Version(module string) string {
 }
 
 // All lists the supported libraries, starting with quorumlock.
-var All = []Lock{quorumLock, fencedLock, strictLock, fairLock, singleLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
+var All = []Library{quorumlockLibrary, fencedLibrary, strictLibrary, fairLibrary, singleNodeLibrary, redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary, rueidisDefaultLibrary}
 
 // Named returns the entry of [All] with the given name and reports whether it
 // exists.
-func Named(name string) (Lock, bool) {
+func Named(name string) (Library, bool) {
 	for _, l := range All {
 		if l.Name == name {
 			return l, true
 		}
 	}
-	return Lock{}, false
+	return Library{}, false
 }

@@ -107,7 +107,7 @@ func TestSetupMatchesStoredKeys(t *testing.T) {
 
 // hung reports whether l is a third-party library and ctx has expired. A hang
 // in such a library is logged and does not fail the test.
-func hung(t *testing.T, ctx context.Context, l Lock) bool {
+func hung(t *testing.T, ctx context.Context, l Library) bool {
 	t.Helper()
 	if ctx.Err() == nil || strings.HasPrefix(l.Name, "quorumlock") {
 		return false
@@ -151,7 +151,7 @@ func startNodes(t *testing.T, n int) (urls []string) {
 	return urls
 }
 
-func open(t *testing.T, l Lock, s Site) Locker {
+func open(t *testing.T, l Library, s Site) Locker {
 	t.Helper()
 	locker, err := l.Open(s)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// poolSetup describes the go-redis pool in [Lock.Setup].
+// poolSetup describes the go-redis pool in [Library.Setup].
 const poolSetup = "the better of its default pool and one connection per concurrent call"
 
 // dialBatch is the number of connections that fillPool opens at a time, so that
@@ -21,7 +21,7 @@ const dialBatch = 32
 // NeedsLargerPool reports whether the given number of concurrent calls would
 // wait for connections of go-redis's default pool. It returns false if l does
 // not use that pool, or if one of the URLs that l uses limits the pool itself.
-func (l Lock) NeedsLargerPool(urls []string, calls int) bool {
+func (l Library) NeedsLargerPool(urls []string, calls int) bool {
 	if l.Single && len(urls) > 1 {
 		urls = urls[:1]
 	}

@@ -14,19 +14,19 @@ func TestNeedsLargerPool(t *testing.T) {
 	defer c.Close()
 	size := c.Options().PoolSize
 	for _, test := range []struct {
-		lock  Lock
+		lock  Library
 		urls  string
 		calls int
 		want  bool
 	}{
-		{redsyncLock, "", size, false},
-		{redsyncLock, "", size + 1, true},
-		{redsyncFailFastLock, "redis://a", size + 1, true},
-		{redsyncLock, "redis://a redis://b?pool_size=5", size + 1, false},
-		{redislockLock, "redis://a redis://b?pool_size=5", size + 1, true},
-		{redislockLock, "redis://a?max_active_conns=5", size + 1, false},
-		{rueidisLock, "", size + 1, false},
-		{quorumLock, "", size + 1, false},
+		{redsyncLibrary, "", size, false},
+		{redsyncLibrary, "", size + 1, true},
+		{redsyncFailFastLibrary, "redis://a", size + 1, true},
+		{redsyncLibrary, "redis://a redis://b?pool_size=5", size + 1, false},
+		{redislockLibrary, "redis://a redis://b?pool_size=5", size + 1, true},
+		{redislockLibrary, "redis://a?max_active_conns=5", size + 1, false},
+		{rueidisLibrary, "", size + 1, false},
+		{quorumlockLibrary, "", size + 1, false},
 	} {
 		if got := test.lock.NeedsLargerPool(strings.Fields(test.urls), test.calls); got != test.want {
 			t.Errorf("%s on %q with %d calls: got %v, want %v", test.lock.Name, test.urls, test.calls, got, test.want)
@@ -35,7 +35,7 @@ func TestNeedsLargerPool(t *testing.T) {
 }
 
 func TestOpenFillsPool(t *testing.T) {
-	for _, l := range []Lock{redsyncLock, redislockLock} {
+	for _, l := range []Library{redsyncLibrary, redislockLibrary} {
 		s, site := restrictedSite(t, l)
 		site.PoolSize = dialBatch + 8
 		locker := open(t, l, site)
@@ -59,10 +59,10 @@ func TestOpenFillsPool(t *testing.T) {
 }
 
 func TestOpenFailsIfPoolExceedsMaxClients(t *testing.T) {
-	s, site := restrictedSite(t, redislockLock)
+	s, site := restrictedSite(t, redislockLibrary)
 	s.Do("config", "set", "maxclients", 4)
 	site.PoolSize = 8
-	if _, err := redislockLock.Open(site); err == nil {
+	if _, err := redislockLibrary.Open(site); err == nil {
 		t.Error("Open succeeded with part of the pool")
 	}
 }

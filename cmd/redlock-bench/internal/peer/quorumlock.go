@@ -20,7 +20,7 @@ const (
 	quorumNodeTimeout = 500 * time.Millisecond
 )
 
-var quorumLock = Lock{
+var quorumlockLibrary = Library{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
 	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumTTL, quorumNodeTimeout),
 	Does: []string{
@@ -34,12 +34,12 @@ var quorumLock = Lock{
 	open:    func(s Site) (Locker, error) { return Dialer(s.Certificates)(s.URLs, s.QuorumConfig()) },
 }
 
-var fencedLock = Lock{
-	Name: "quorumlock-fenced", Title: "quorumlock, fenced", Module: quorumLock.Module, Renews: true,
+var fencedLibrary = Library{
+	Name: "quorumlock-fenced", Title: "quorumlock, fenced", Module: quorumlockLibrary.Module, Renews: true,
 	Setup:    "quorumlock's settings, plus Fenced",
 	Commands: []string{"exists", "time"},
-	Does:     append([]string{"fencing tokens that increase with each lease"}, quorumLock.Does...),
-	DoesNot:  quorumLock.DoesNot,
+	Does:     append([]string{"fencing tokens that increase with each lease"}, quorumlockLibrary.Does...),
+	DoesNot:  quorumlockLibrary.DoesNot,
 	open: func(s Site) (Locker, error) {
 		cfg := s.QuorumConfig()
 		cfg.Fenced = true
@@ -51,11 +51,11 @@ var fencedLock = Lock{
 // [redlock.Init], so the nodes must be new.
 const StrictName = "quorumlock-strict"
 
-var strictLock = Lock{
-	Name: StrictName, Title: "quorumlock, strict", Module: quorumLock.Module, Renews: true, Optional: true,
+var strictLibrary = Library{
+	Name: StrictName, Title: "quorumlock, strict", Module: quorumlockLibrary.Module, Renews: true, Optional: true,
 	Setup:   "quorumlock's settings, plus Strict, after Init",
-	Does:    append([]string{"quarantine after a flush, failover or clock jump"}, quorumLock.Does...),
-	DoesNot: quorumLock.DoesNot,
+	Does:    append([]string{"quarantine after a flush, failover or clock jump"}, quorumlockLibrary.Does...),
+	DoesNot: quorumlockLibrary.DoesNot,
 	open: func(s Site) (Locker, error) {
 		cfg := s.QuorumConfig()
 		cfg.Strict = true
@@ -73,10 +73,10 @@ var strictLock = Lock{
 // FairName is the name of quorumlock with Config.Fair.
 const FairName = "quorumlock-fair"
 
-var fairLock = Lock{
-	Name: FairName, Title: "quorumlock, fair", Module: quorumLock.Module, Renews: true,
+var fairLibrary = Library{
+	Name: FairName, Title: "quorumlock, fair", Module: quorumlockLibrary.Module, Renews: true,
 	Setup:   "quorumlock's settings, plus Fair",
-	Does:    append([]string{"clients served in order of arrival", "notification of the next waiter"}, quorumLock.Does...),
+	Does:    append([]string{"clients served in order of arrival", "notification of the next waiter"}, quorumlockLibrary.Does...),
 	DoesNot: []string{"order during faults", "a turn for clients without Fair"},
 	open: func(s Site) (Locker, error) {
 		cfg := s.QuorumConfig()
@@ -88,16 +88,16 @@ var fairLock = Lock{
 // SingleName is the name of quorumlock on only the first node.
 const SingleName = "quorumlock-single"
 
-var singleLock = Lock{
-	Name: SingleName, Title: "quorumlock, one node", Module: quorumLock.Module, Renews: true, Single: true,
+var singleNodeLibrary = Library{
+	Name: SingleName, Title: "quorumlock, one node", Module: quorumlockLibrary.Module, Renews: true, Single: true,
 	Setup:   "quorumlock's settings, on one node",
 	Does:    []string{"FIFO order within a client", "context canceled before the lease expires", "quarantine of a restarted node"},
-	DoesNot: append([]string{"locks while its node is down"}, quorumLock.DoesNot...),
-	open:    quorumLock.open,
+	DoesNot: append([]string{"locks while its node is down"}, quorumlockLibrary.DoesNot...),
+	open:    quorumlockLibrary.open,
 }
 
 // IsQuorumlock reports whether l is a variant of quorumlock.
-func (l Lock) IsQuorumlock() bool { return l.Module == quorumLock.Module }
+func (l Library) IsQuorumlock() bool { return l.Module == quorumlockLibrary.Module }
 
 // QuorumConfig returns the settings that all variants of quorumlock share.
 func (s Site) QuorumConfig() redlock.Config {

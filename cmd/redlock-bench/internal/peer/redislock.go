@@ -17,7 +17,7 @@ const (
 	redislockRetry = 5 * time.Millisecond // delay between attempts
 )
 
-var redislockLock = Lock{
+var redislockLibrary = Library{
 	Name: "redislock", Title: "redislock, one node", Module: "github.com/bsm/redislock", Single: true, pooled: true,
 	Setup: fmt.Sprintf("TTL %v (no default); retries every %v (default: never, so it cannot wait for a lock); a go-redis client with %s", redislockTTL, redislockRetry, poolSetup),
 	Does:  []string{"a lock on a single node"},

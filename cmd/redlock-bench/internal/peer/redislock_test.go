@@ -11,8 +11,8 @@ import (
 func TestRedislockWaitsLongerThanItsTTL(t *testing.T) {
 	redisproc.Require(t)
 	urls := startNodes(t, 1)
-	holder := open(t, redislockLock, Site{URLs: urls, TTL: 500 * time.Millisecond})
-	waiter := open(t, redislockLock, Site{URLs: urls, TTL: 50 * time.Millisecond})
+	holder := open(t, redislockLibrary, Site{URLs: urls, TTL: 500 * time.Millisecond})
+	waiter := open(t, redislockLibrary, Site{URLs: urls, TTL: 50 * time.Millisecond})
 	if _, err := holder.Acquire(t.Context(), "k"); err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-var redsyncLock = Lock{
+var redsyncLibrary = Library{
 	Name: "redsync", Title: "redsync", Module: "github.com/go-redsync/redsync/v4", pooled: true,
 	Setup: "defaults: expiry 8s, 32 attempts 50-250ms apart, repeated until acquired; a go-redis client per node, with " + poolSetup,
 	Does:  []string{"a quorum of nodes"},
@@ -21,8 +21,8 @@ var redsyncLock = Lock{
 	open: func(s Site) (Locker, error) { return openRedsync(s) },
 }
 
-var redsyncFailFastLock = Lock{
-	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLock.Module, pooled: true,
+var redsyncFailFastLibrary = Library{
+	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLibrary.Module, pooled: true,
 	Setup: "redsync's settings, plus WithFailFast(true)",
 	Does:  []string{"a quorum of nodes", "calls return as soon as a majority agrees"},
 	DoesNot: []string{

@@ -19,7 +19,7 @@ const rueidisTimeout = time.Second
 // rueidisTuned holds the options that differ from rueidislock's defaults.
 var rueidisTuned = rueidislock.LockerOption{KeyMajority: 1, NoLoopTracking: true, TryNextAfter: rueidisTimeout}
 
-var rueidisLock = Lock{
+var rueidisLibrary = Library{
 	Name: "rueidislock", Title: "rueidislock, one node", Module: "github.com/redis/rueidis", Single: true,
 	Setup: fmt.Sprintf("validity 5s. Three changed options: KeyMajority %d (default 2: a majority of three keys) and NoLoopTracking %t (default false), "+
 		"as its README recommends for one server; TryNextAfter %v (default 20ms), for busy machines. Uses the rueidis client.",
@@ -32,10 +32,10 @@ var rueidisLock = Lock{
 	open:     func(s Site) (Locker, error) { return openRueidis(s, rueidisTuned) },
 }
 
-var rueidisDefaultLock = Lock{
-	Name: "rueidislock-default", Title: "rueidislock, defaults", Module: rueidisLock.Module, Single: true,
+var rueidisDefaultLibrary = Library{
+	Name: "rueidislock-default", Title: "rueidislock, defaults", Module: rueidisLibrary.Module, Single: true,
 	Setup: "defaults: validity 5s, a majority of three keys. All three are on one node, because only Redis Cluster can spread them.",
-	Does:  rueidisLock.Does, DoesNot: rueidisLock.DoesNot, Commands: rueidisLock.Commands,
+	Does:  rueidisLibrary.Does, DoesNot: rueidisLibrary.DoesNot, Commands: rueidisLibrary.Commands,
 	open: func(s Site) (Locker, error) { return openRueidis(s, rueidislock.LockerOption{}) },
 }
 
