@@ -237,7 +237,7 @@ func (w *worker) runCycle(due time.Duration) {
 		w.record(c, err)
 		return
 	}
-	known, _ := lease.(peer.Known)
+	known, _ := lease.(peer.RenewableLease)
 	if known != nil {
 		c.Fence, c.Until = known.Fence(), c.Acquired+known.Remaining()
 		if w.Renew {
@@ -323,7 +323,7 @@ func (w *worker) acquire(key string) (lease peer.Lease, err error) {
 
 // holdLease blocks for the configured hold time. It returns an error early if
 // the lease is lost or the pool stops. lease may be nil.
-func (w *worker) holdLease(lease peer.Known) error {
+func (w *worker) holdLease(lease peer.RenewableLease) error {
 	if w.Hold == 0 {
 		return nil
 	}

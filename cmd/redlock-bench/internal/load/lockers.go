@@ -65,7 +65,7 @@ func (l Config) StartBlocked(ctx context.Context, holder peer.Locker, epoch time
 	if err != nil {
 		return nil, nil, fmt.Errorf("hold the busy key: %w", err)
 	}
-	if known, is := lease.(peer.Known); is {
+	if known, is := lease.(peer.RenewableLease); is {
 		known.KeepAlive()
 	}
 	l.Name, l.Keys = "busy", func(int) []string { return []string{"busy"} }

@@ -20,7 +20,7 @@ type Library struct {
 	Title  string `json:"title"`  // display name
 	Module string `json:"module"` // Go module whose version is reported
 	Single bool   `json:"-"`      // whether the library uses only the first node
-	Renews bool   `json:"-"`      // whether leases implement Known and report renewals to Site.Trace
+	Renews bool   `json:"-"`      // whether leases implement RenewableLease and report renewals to Site.Trace
 	Setup  string `json:"setup"`  // relevant defaults and all non-default settings
 
 	Optional bool `json:"-"` // whether a comparison omits the library unless it is named
@@ -82,9 +82,9 @@ type Trier interface {
 	TryAcquire(ctx context.Context, key string) (Lease, error)
 }
 
-// Known is a [Lease] that, like redlock.Lease, reports its state and supports
+// RenewableLease is a [Lease] that, like redlock.Lease, reports its state and supports
 // automatic renewal.
-type Known interface {
+type RenewableLease interface {
 	Lease
 	// Context returns a context that is canceled when the lease ends.
 	Context() context.Context

@@ -55,8 +55,8 @@ func TestEveryLockLocks(t *testing.T) {
 			if err := again.Release(ctx); err != nil && !hung(t, ctx, l) {
 				t.Error(err)
 			}
-			if _, renews := lease.(Known); renews != l.Renews {
-				t.Errorf("lease implements Known = %v, but Renews = %v", renews, l.Renews)
+			if _, renews := lease.(RenewableLease); renews != l.Renews {
+				t.Errorf("lease implements RenewableLease = %v, but Renews = %v", renews, l.Renews)
 			}
 		})
 	}

@@ -84,18 +84,18 @@ func (e *endingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, 
 	printed := e.printed.Load()
 	l, err := e.Locker.(peer.Trier).TryAcquire(ctx, key)
 	if printed && err == nil {
-		l = endingLease{l.(peer.Known), e.cycled}
+		l = endingLease{l.(peer.RenewableLease), e.cycled}
 	}
 	return l, err
 }
 
 type endingLease struct {
-	peer.Known
+	peer.RenewableLease
 	cycled *atomic.Bool
 }
 
 func (l endingLease) Release(ctx context.Context) error {
-	err := l.Known.Release(ctx)
+	err := l.RenewableLease.Release(ctx)
 	if err == nil {
 		l.cycled.Store(true)
 	}

@@ -60,13 +60,13 @@ type overlapSpy struct {
 func (s overlapSpy) Acquire(ctx context.Context, key string) (peer.Lease, error) {
 	lease, err := s.Locker.Acquire(ctx, key)
 	if err == nil && key == "shared:0" {
-		lease = spiedLease{lease.(peer.Known), s}
+		lease = spiedLease{lease.(peer.RenewableLease), s}
 	}
 	return lease, err
 }
 
 type spiedLease struct {
-	peer.Known
+	peer.RenewableLease
 	spy overlapSpy
 }
 
@@ -75,7 +75,7 @@ func (l spiedLease) Fence() fence.Token {
 	if l.spy.holders.Add(1) == 2 {
 		l.spy.onOverlap()
 	}
-	return l.Known.Fence()
+	return l.RenewableLease.Fence()
 }
 
 // runUntilOverlap runs d until a key has two holders, for at most a minute.
