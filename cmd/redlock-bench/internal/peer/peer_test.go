@@ -23,7 +23,7 @@ func TestEveryLockLocks(t *testing.T) {
 			if l.Name == StrictName {
 				clitest.RequireStrict(t)
 			}
-			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true, NodeTimeout: quorumTTL / 4}
+			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true, NodeTimeout: quorumlockTTL / 4}
 			mine, theirs := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

@@ -15,14 +15,14 @@ import (
 // The library's defaults for several nodes. They are passed explicitly, so that the reported
 // settings are the ones in use.
 const (
-	quorumTTL         = 10 * time.Second
-	quorumMaxTTL      = 30 * time.Second
-	quorumNodeTimeout = 500 * time.Millisecond
+	quorumlockTTL         = 10 * time.Second
+	quorumlockMaxTTL      = 30 * time.Second
+	quorumlockNodeTimeout = 500 * time.Millisecond
 )
 
 var quorumlockLibrary = Library{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumTTL, quorumNodeTimeout),
+	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumlockTTL, quorumlockNodeTimeout),
 	Does: []string{
 		"a quorum of nodes",
 		"no delay from a dead or hung minority",
@@ -102,9 +102,9 @@ func (l Library) IsQuorumlock() bool { return l.Module == quorumlockLibrary.Modu
 // QuorumConfig returns the settings that all variants of quorumlock share.
 func (s Site) QuorumConfig() redlock.Config {
 	return redlock.Config{
-		TTL:          cmp.Or(s.TTL, quorumTTL),
-		MaxTTL:       max(s.TTL, quorumMaxTTL),
-		NodeTimeout:  cmp.Or(s.NodeTimeout, quorumNodeTimeout),
+		TTL:          cmp.Or(s.TTL, quorumlockTTL),
+		MaxTTL:       max(s.TTL, quorumlockMaxTTL),
+		NodeTimeout:  cmp.Or(s.NodeTimeout, quorumlockNodeTimeout),
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
 		Drift:        Drift(s.Lead),
@@ -118,8 +118,8 @@ func (s Site) QuorumConfig() redlock.Config {
 // whose timers run that far ahead.
 func Drift(lead time.Duration) clock.Drift { return clock.Drift{Slack: 2*time.Millisecond + lead} }
 
-// quorum adapts a [redlock.Locker] to [Locker] and [Trier].
-type quorum struct{ *redlock.Locker }
+// quorumlockLocker adapts a [redlock.Locker] to [Locker] and [Trier].
+type quorumlockLocker struct{ *redlock.Locker }
 
 // Dial calls [redlock.Dial] and returns the result as a [Locker] that also
 // implements [Trier].
@@ -134,15 +134,15 @@ func Dialer(certs redisaddr.Certificates) func(urls []string, c redlock.Config) 
 		if err != nil {
 			return nil, err
 		}
-		return quorum{l}, nil
+		return quorumlockLocker{l}, nil
 	}
 }
 
-func (q quorum) Acquire(ctx context.Context, key string) (Lease, error) {
+func (q quorumlockLocker) Acquire(ctx context.Context, key string) (Lease, error) {
 	return orNil(q.Locker.Acquire(ctx, key))
 }
 
-func (q quorum) TryAcquire(ctx context.Context, key string) (Lease, error) {
+func (q quorumlockLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
 	return orNil(q.Locker.TryAcquire(ctx, key))
 }
 
