@@ -108,7 +108,7 @@ func (s Site) QuorumConfig() redlock.Config {
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
 		Drift:        Drift(s.Lead),
-		Trace:        s.Trace.redlock(),
+		Trace:        s.Trace.toRedlockTrace(),
 
 		AllowUnidentified: s.AllowUnidentified,
 	}
@@ -155,7 +155,7 @@ func orNil(l *redlock.Lease, err error) (Lease, error) {
 	return l, nil
 }
 
-func (t Trace) redlock() *redlock.Trace {
+func (t Trace) toRedlockTrace() *redlock.Trace {
 	var to redlock.Trace
 	if t.Renewed != nil {
 		to.Extended = func(e redlock.ExtendEvent) { t.Renewed(e.Key, e.Err) }
