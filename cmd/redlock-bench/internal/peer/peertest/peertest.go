@@ -29,8 +29,8 @@ type FakeLocker struct {
 	OnRelease  func(ctx context.Context, key string) // called on each release
 	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
-	n, waiting atomic.Int64
-	relied     atomic.Bool // set once a holder has called Remaining
+	n, waiting      atomic.Int64
+	remainingCalled atomic.Bool // set once a holder has called Remaining
 }
 
 type fakeLease struct {
@@ -81,7 +81,7 @@ func (f *FakeLocker) Acquire(ctx context.Context, key string) (peer.Lease, error
 		if !errors.Is(err, redlock.ErrHeld) {
 			return l, err
 		}
-		if f.OnBlocked != nil && f.relied.Load() {
+		if f.OnBlocked != nil && f.remainingCalled.Load() {
 			f.OnBlocked(f.waiting.Load())
 		}
 		select {
@@ -102,7 +102,7 @@ func (l *fakeLease) KeepAlive() {}
 func (l *fakeLease) Fence() fence.Token { return l.fence }
 
 func (l *fakeLease) Remaining() time.Duration {
-	l.relied.Store(true)
+	l.remainingCalled.Store(true)
 	return time.Until(l.ends)
 }
 
