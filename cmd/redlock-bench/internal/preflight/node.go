@@ -57,15 +57,15 @@ func (n node) isExcluded() bool {
 
 var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: use the run command")
 
-// waitsInVain reports whether n is quarantined for every new client. A comparison starts one
+// isAlwaysQuarantined reports whether n is quarantined for every new client. A comparison starts one
 // for each measurement.
-func (p Plan) waitsInVain(n node) bool {
+func (p Plan) isAlwaysQuarantined(n node) bool {
 	return p.Comparison && n.audit.QuarantineCause == locknode.CauseNewVoter
 }
 
 // findObstacles returns the reasons why the benchmark cannot use n, which is one of all.
 func (p Plan) findObstacles(n node, all []node) (faults []error) {
-	canLock := !n.isExcluded() && !n.isOneOfSeveralShards() && !p.waitsInVain(n)
+	canLock := !n.isExcluded() && !n.isOneOfSeveralShards() && !p.isAlwaysQuarantined(n)
 	if canLock && p.canRelease(n) && n.state.Err == nil {
 		return nil
 	}
@@ -78,7 +78,7 @@ func (p Plan) findObstacles(n node, all []node) (faults []error) {
 		faults = append(faults, p.suggestClusterURL(all[first]))
 	case errors.Is(n.state.Err, cluster.ErrUnidentified):
 		faults = append(faults, n.state.Err)
-	case p.waitsInVain(n):
+	case p.isAlwaysQuarantined(n):
 		faults = append(faults, errNoUptime)
 	case n.exclusion != "":
 		faults = append(faults, p.reword(n.exclusion))
