@@ -29,7 +29,7 @@ type node struct {
 func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i int) node {
 	n := node{Node: listed, state: state, audit: report.Nodes[i]}
 	for _, f := range report.Findings {
-		if f.Node != n.audit.Node || f.Severity == redlock.Note || isReplacedByGrants(f) {
+		if f.Node != n.audit.Node || f.Severity == redlock.Note || isCoveredByGrantAdvice(f) {
 			continue
 		}
 		switch {
@@ -42,9 +42,9 @@ func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i
 	return n
 }
 
-// isReplacedByGrants reports whether f is about a permission that the benchmark's one list
+// isCoveredByGrantAdvice reports whether f is about a permission that the benchmark's one list
 // of grants has. That list omits INFO and TIME if a node can vote without them.
-func isReplacedByGrants(f redlock.Finding) bool {
+func isCoveredByGrantAdvice(f redlock.Finding) bool {
 	optional := f.Severity == redlock.Warning && (strings.HasSuffix(f.Text, " +info") || strings.HasSuffix(f.Text, " +time"))
 	return strings.Contains(f.Text, setUser) && !optional
 }
