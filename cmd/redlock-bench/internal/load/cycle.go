@@ -179,18 +179,20 @@ func (c *Pool) FirstErrors() map[string]string {
 // Range of the latency histograms. They keep two significant digits (about 1%),
 // which is finer than the variation between runs.
 const (
-	shortest = time.Microsecond
-	longest  = 10 * time.Minute
+	histogramMin = time.Microsecond
+	histogramMax = 10 * time.Minute
 )
 
 // Durations is a histogram of durations.
 type Durations struct{ *hdrhistogram.Histogram }
 
 // NewDurations returns an empty histogram.
-func NewDurations() Durations { return Durations{hdrhistogram.New(int64(shortest), int64(longest), 2)} }
+func NewDurations() Durations {
+	return Durations{hdrhistogram.New(int64(histogramMin), int64(histogramMax), 2)}
+}
 
 // Add records d, clamped to the range of the histogram.
-func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), longest))) } // never out of range
+func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), histogramMax))) } // never out of range
 
 // Latency holds percentiles in microseconds, accurate to about 1%.
 type Latency struct {
