@@ -88,7 +88,7 @@ type worker struct {
 	timer     *time.Timer
 	leases    int // number of leases that attempted a write to Store
 
-	calling   atomic.Int64 // start time of the call in flight, or 0 if there is none
+	callBegan atomic.Int64 // start time of the call in flight, or 0 if there is none
 	releasing atomic.Bool  // whether that call is a release
 
 	mu         sync.Mutex // guards the fields below
@@ -172,7 +172,7 @@ type Call struct {
 // InFlight returns the calls that have not returned yet.
 func (c *Pool) InFlight() (calls []Call) {
 	for _, w := range c.workers {
-		if since := w.calling.Load(); since != 0 {
+		if since := w.callBegan.Load(); since != 0 {
 			calls = append(calls, Call{w.releasing.Load(), time.Duration(since)})
 		}
 	}
@@ -214,24 +214,24 @@ func (w *worker) pause(d time.Duration) {
 	}
 }
 
-func (w *worker) begin(releasing bool) time.Duration {
+func (w *worker) beginCall(releasing bool) time.Duration {
 	now := max(w.Now(), 1)
 	w.releasing.Store(releasing)
-	w.calling.Store(int64(now))
+	w.callBegan.Store(int64(now))
 	return now
 }
 
-func (w *worker) returned() time.Duration {
-	w.calling.Store(0)
+func (w *worker) endCall() time.Duration {
+	w.callBegan.Store(0)
 	return w.Now()
 }
 
 // runCycle acquires, holds and releases one lock. due is the scheduled start
 // time.
 func (w *worker) runCycle(due time.Duration) {
-	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.begin(false)}
+	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.beginCall(false)}
 	lease, err := w.acquire(w.names[c.key])
-	c.Acquired = w.returned()
+	c.Acquired = w.endCall()
 	if err != nil {
 		c.Acquired, c.Ended = 0, c.Acquired
 		w.record(c, err)
@@ -255,9 +255,9 @@ func (w *worker) runCycle(due time.Duration) {
 		}
 	}
 	w.write(c)
-	c.Released = w.begin(true)
+	c.Released = w.beginCall(true)
 	err = lease.Release(context.WithoutCancel(w.ctx))
-	c.Ended = w.returned()
+	c.Ended = w.endCall()
 	if err != nil && errors.Is(end, errStopped) {
 		end = nil // a failed release counts as a failure even during shutdown
 	}
