@@ -90,9 +90,9 @@ var CurrentSoftware = sync.OnceValue(func() Software {
 // pseudoCommit matches the commit hash in a module pseudo-version.
 var pseudoCommit = regexp.MustCompile(`[.-]\d{14}-([0-9a-f]{12})(?:\+|$)`)
 
-// changes is appended to the commit hash if the working tree has uncommitted
+// modifiedSuffix is appended to the commit hash if the working tree has uncommitted
 // changes.
-const changes = ", with changes"
+const modifiedSuffix = ", with changes"
 
 // commitOf returns the commit recorded in info, or "" if there is none, as with
 // go run or -buildvcs=false.
@@ -110,7 +110,7 @@ func commitOf(info *debug.BuildInfo) string {
 		commit = found[1]
 	}
 	if commit != "" && changed {
-		commit += changes
+		commit += modifiedSuffix
 	}
 	return commit
 }
@@ -136,7 +136,7 @@ func sourceCommit() string {
 		return ""
 	}
 	if changed, err := git("status", "--porcelain", "--untracked-files=no"); err != nil || changed != "" {
-		commit += changes
+		commit += modifiedSuffix
 	}
 	return commit
 }
