@@ -136,7 +136,7 @@ func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
 		return e.peers.identify(p, args[0])
 	}
 	self := e.peers.lookup(p)
-	if self != nil && self.dead() {
+	if self != nil && self.isKilled() {
 		// Discard the buffered commands of a killed connection.
 		return true
 	}

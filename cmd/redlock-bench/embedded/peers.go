@@ -44,7 +44,7 @@ func (c *peer) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func (c *peer) dead() bool {
+func (c *peer) isKilled() bool {
 	select {
 	case <-c.killed:
 		return true
@@ -139,7 +139,7 @@ func (ps *peers) kill(by *peer, id int64) int {
 		ps.mu.Unlock()
 		return 0
 	}
-	if !victim.dead() {
+	if !victim.isKilled() {
 		close(victim.killed)
 	}
 	ps.mu.Unlock()
