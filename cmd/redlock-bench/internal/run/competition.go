@@ -81,7 +81,7 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	held, failures := on.DeleteLocks(context.WithoutCancel(ctx), found, on.prefix, l.Keys(0))
 
 	v := pool.History().Judge()
-	r.Competition = &reportCompetition{Clients: countRivals(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
+	r.Competition = &reportCompetition{Clients: countCompetingLockers(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
 	r.Check.Faults = append(r.Check.Faults, v.Faults()...)
 	for _, err := range failures {
 		r.Competition.NotCleaned = append(r.Competition.NotCleaned, err.Error())
@@ -97,9 +97,9 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	return nil
 }
 
-// countRivals returns the number of lockers that met another: one got its answer while the other
+// countCompetingLockers returns the number of lockers that met another: one got its answer while the other
 // held the key. Only then can a wrong grant appear in the history.
-func countRivals(pool *load.Pool) int {
+func countCompetingLockers(pool *load.Pool) int {
 	lockerOf := func(h history.Hold) int { return (h.Holder - pool.FirstID) % len(pool.Lockers) }
 	holds := pool.History().Holds
 	met := map[int]bool{}

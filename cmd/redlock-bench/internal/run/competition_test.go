@@ -206,7 +206,7 @@ func TestCompetitorsMeetWithinWorkersAndRate(t *testing.T) {
 			pool.Sleep(competitionTime - 1)
 			pool.Stop(time.Second)
 			attempts := pool.Count(load.OK) + pool.Count(load.Held) + pool.Count(load.Interrupted)
-			if rivals := countRivals(pool); rivals != 2 || l.Workers != test.wantWorkers || int(attempts) > max(2, test.rate) {
+			if rivals := countCompetingLockers(pool); rivals != 2 || l.Workers != test.wantWorkers || int(attempts) > max(2, test.rate) {
 				t.Errorf("%+v: %d clients met, with %d workers and %d attempts", test, rivals, l.Workers, attempts)
 			}
 		})
