@@ -102,8 +102,8 @@ func (s *settings) buildPlan() (err error) {
 	return errors.New("schedule has no faults: add one, such as kill:2@3s")
 }
 
-// maxOvertime limits how much longer the load runs because the schedule is late.
-const maxOvertime = time.Minute
+// maxExtraLength limits how much longer the load runs because the schedule is late.
+const maxExtraLength = time.Minute
 
 // lengthAt returns the length of the load, given the acts that have finished by now.
 // Without -d, the time for recovery counts from the end of the last planned act, so
@@ -118,7 +118,7 @@ func (s settings) lengthAt(now time.Duration, acts []nodes.Played) time.Duration
 		finished = min(now, acts[last].Done)
 	}
 	late := max(0, finished-s.plan[last].At)
-	return s.length + min(late, maxOvertime)
+	return s.length + min(late, maxExtraLength)
 }
 
 // quarantine returns how long a restarted node is excluded from the quorum.
