@@ -92,7 +92,7 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	// Close need not wait for a minority, so only a majority shows a leak.
 	r.Competition.Left = len(held)
 	for _, key := range held {
-		r.Check.fault("key %q was left on a majority of the nodes by competing clients", key)
+		r.Check.addViolation("key %q was left on a majority of the nodes by competing clients", key)
 	}
 	return nil
 }

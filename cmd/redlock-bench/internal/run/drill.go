@@ -230,7 +230,7 @@ func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *r
 	}
 	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if steps < len(s.plan) && ctx.Err() == nil {
-		r.Check.fault("only %d of %d faults were injected before the drill ended: increase -d", steps, len(s.plan))
+		r.Check.addViolation("only %d of %d faults were injected before the drill ended: increase -d", steps, len(s.plan))
 	}
 	if err := r.addFaults(t.acts, rec.holds, s, end); err != nil {
 		return recordingError(err)

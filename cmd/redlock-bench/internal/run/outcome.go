@@ -87,7 +87,7 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 		}
 		if a.Err != nil {
 			ra.Error = a.Err.Error()
-			r.Check.fault("%v at %.1fs did not take effect and was not tested: %s", a.Act, ra.BeganS, output.OneLine(ra.Error))
+			r.Check.addViolation("%v at %.1fs did not take effect and was not tested: %s", a.Act, ra.BeganS, output.OneLine(ra.Error))
 		}
 		r.Faults = append(r.Faults, ra)
 	}
@@ -97,12 +97,12 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 		for _, h := range out.Unfounded(part) {
 			unfounded++
 			if unfounded <= most {
-				r.Check.fault("granted without a quorum: %v, called at %v", h, h.Called)
+				r.Check.addViolation("granted without a quorum: %v, called at %v", h, h.Called)
 			}
 		}
 	}
 	if unfounded > most {
-		r.Check.fault("and %d more grants without a quorum", unfounded-most)
+		r.Check.addViolation("and %d more grants without a quorum", unfounded-most)
 	}
 	return holds.Err()
 }

@@ -226,10 +226,10 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 	}
 	if without := v.Holds - v.Fenced - len(v.Broken); r.Settings.Fenced && without > 0 {
 		c.FenceFaults += without
-		c.fault("leases without a fencing token: %d", without)
+		c.addViolation("leases without a fencing token: %d", without)
 	}
 	if c.Asked < quorum.Majority(len(found)) {
-		c.fault("could not scan a majority of the nodes for leftover locks")
+		c.addViolation("could not scan a majority of the nodes for leftover locks")
 	}
 	c.Clean = v.Clean() && len(c.Faults) == 0
 	earlier := strings.TrimSpace(r.Check.Advice)
@@ -242,8 +242,8 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 	r.Check.Advice = strings.TrimSpace(r.Check.Advice + "\n" + earlier)
 }
 
-// fault records a violation.
-func (c *reportCheck) fault(format string, args ...any) {
+// addViolation records a violation.
+func (c *reportCheck) addViolation(format string, args ...any) {
 	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
 }
 

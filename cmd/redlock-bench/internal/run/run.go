@@ -122,7 +122,7 @@ func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *
 	}
 	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if rec.holds.Empty() && ctx.Err() == nil {
-		r.Check.fault("no lock was acquired, so there was nothing to check")
+		r.Check.addViolation("no lock was acquired, so there was nothing to check")
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	err = s.applyLoad(ctx, &on, rec, &r)
 	r.Interrupted = ctx.Err() != nil
 	if errors.Is(err, errNoLoad) && !r.Interrupted {
-		r.Check.fault("%s", output.OneLine(err.Error()))
+		r.Check.addViolation("%s", output.OneLine(err.Error()))
 		err = nil
 	}
 
