@@ -88,8 +88,8 @@ type reportPhase struct {
 	ServerCPU []serverLoad `json:"server_cpu,omitempty"` // run only
 }
 
-// steps names the timed parts of a cycle in text and JSON reports.
-var steps = []string{"acquire", "hold", "release", "cycle"}
+// cycleSteps names the timed parts of a cycle in text and JSON reports.
+var cycleSteps = []string{"acquire", "hold", "release", "cycle"}
 
 // Latencies returns the latency percentiles as a text table, or "" if no cycle
 // succeeded or failed.
@@ -100,10 +100,10 @@ func (p reportPhase) Latencies() string {
 			t.Rows = append(t.Rows, []string{name, cli.FormatMicros(l.P50), cli.FormatMicros(l.P99), cli.FormatMicros(l.P999), cli.FormatMicros(l.Max)})
 		}
 	}
-	for _, name := range steps {
+	for _, name := range cycleSteps {
 		addRow(name, p.Took[name])
 	}
-	for _, name := range steps {
+	for _, name := range cycleSteps {
 		addRow("failed "+name, p.FailedTook[name])
 	}
 	if t.Rows == nil {
@@ -197,10 +197,10 @@ func summarizePhase(c *phase, began, end time.Duration) (reportPhase, error) {
 		r.Due = int64(c.Cycles)
 	}
 	for i, took := range []load.Durations{t.Acquire, t.Hold, t.Release, t.Cycle} {
-		if steps[i] == "hold" && c.Hold == 0 {
+		if cycleSteps[i] == "hold" && c.Hold == 0 {
 			continue // leases were released immediately
 		}
-		r.Took[steps[i]] = took.Latency()
+		r.Took[cycleSteps[i]] = took.Latency()
 	}
 	return r, c.err()
 }
