@@ -71,7 +71,7 @@ func lockerOn(b *testing.B, kind string, s settings) *redlock.Locker {
 	if err != nil {
 		b.Fatal(err)
 	}
-	cfg := s.config(c, "bench:")
+	cfg := s.lockerConfig(c, "bench:")
 	cfg.NodeTimeout = cfg.TTL / 4 // avoid timeouts on a busy machine
 	if s.strict {
 		if err := s.initNodes(b.Context(), &testbed{Cluster: c}, cfg); err != nil {

@@ -68,7 +68,7 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	}
 	l := s.competition(roundTrip)
 	for range min(l.Workers, competitionLockers) {
-		locker, err := s.open(on.URLs, s.config(on.Cluster, on.prefix))
+		locker, err := s.open(on.URLs, s.lockerConfig(on.Cluster, on.prefix))
 		if err != nil {
 			return errors.Join(err, load.CloseAll(ctx, l.Lockers))
 		}

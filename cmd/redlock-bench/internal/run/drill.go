@@ -21,7 +21,7 @@ import (
 func parseDrill(args []string) (settings, error) {
 	s := settings{workers: 16, lockers: 3, length: 10 * time.Second, ttl: 2 * time.Second, keys: 4, hold: 5 * time.Millisecond, seed: 1}
 	fs := flag.NewFlagSet("drill", flag.ContinueOnError)
-	set := s.define(fs, 100*time.Millisecond)
+	set := s.defineFlags(fs, 100*time.Millisecond)
 	cli.IntFlag(fs, &s.lockers, "lockers", 64)
 	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, time.Minute)
 	fs.StringVar(&s.schedule, "fault", "", cli.CommaList)

@@ -184,12 +184,12 @@ func TestDrillReportsSlowHeal(t *testing.T) {
 	} {
 		d, text := testDrill(t, "-d", "10s", "-fault", "kill:n1@1s,heal@2s")
 		tl := timeline{out: text, fault: make([]nodes.Fault, 1)}
-		tl.act(nodes.Played{Act: d.plan[0], Began: time.Second, Done: time.Second, Seen: time.Second})
+		tl.recordAct(nodes.Played{Act: d.plan[0], Began: time.Second, Done: time.Second, Seen: time.Second})
 		heal := nodes.Played{Act: d.plan[1], Began: test.began * time.Second}
-		tl.act(heal)
+		tl.recordAct(heal)
 		tl.recordInterval()
 		heal.Done, heal.Seen = test.back*time.Second, test.back*time.Second
-		tl.act(heal)
+		tl.recordAct(heal)
 		tl.recordInterval()
 		if len(tl.intervals[0].AtFault) != 1 || len(tl.intervals[1].AtFault) != 0 {
 			t.Errorf("%s: want n1 faulted until the heal is confirmed:\n%s", test.name, text)
@@ -427,7 +427,7 @@ func TestDrillQuarantineMatchesLibrary(t *testing.T) {
 	c.Durable = false
 	for _, args := range []string{"-ttl 2s", "-ttl 2s -fenced", "-ttl 9.95s", "-ttl 9.85s -fenced"} {
 		d, _ := testDrill(t, strings.Fields(args)...)
-		cfg := d.config(c, "")
+		cfg := d.lockerConfig(c, "")
 		l, err := redlock.Dial(c.URLs, cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -49,9 +49,9 @@ type settings struct {
 	lengthGiven bool          // -d was set, so slow faults do not prolong the load
 }
 
-// define registers the flags that run and drill share, using the numeric fields
+// defineFlags registers the flags that run and drill share, using the numeric fields
 // of s as defaults. It returns a pointer to the values of -nodes.
-func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
+func (s *settings) defineFlags(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
 	cli.IntFlag(fs, &s.workers, "c", 4096)
 	cli.DurationFlag(fs, &s.length, "d", time.Millisecond, 24*time.Hour)
 	cli.DurationFlag(fs, &s.ttl, "ttl", leastTTL, time.Hour)

@@ -73,7 +73,7 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 		need = s.quarantinePeriod() // even for durable nodes
 		out.Absences = append(out.Absences, nodes.FlushAbsences(acts, need, s.ttl)...)
 	}
-	outcome, err := measure(holds, out, end)
+	outcome, err := measureOutcomes(holds, out, end)
 	if err != nil {
 		return err
 	}
@@ -122,9 +122,9 @@ func recoveryAdvice(out history.Outages, length, end time.Duration) string {
 	return ""
 }
 
-// measure computes acquire latencies, the longest gap between grants, and
+// measureOutcomes computes acquire latencies, the longest gap between grants, and
 // recovery times.
-func measure(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
+func measureOutcomes(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
 	o := &outcomes{Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
 	grants := journal.NewGrants(nil) // too small and short-lived for a warning
 	defer grants.Close()

@@ -20,7 +20,7 @@ import (
 func parseRun(args []string) (settings, error) {
 	s := settings{workers: 64, length: 5 * time.Second, ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1}
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
-	nodes := s.define(fs, 20*time.Millisecond)
+	nodes := s.defineFlags(fs, 20*time.Millisecond)
 	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.IntFlag(fs, &s.cycles, "n", 1_000_000_000)
 	cli.IntFlag(fs, &s.busy, "busy", 100_000)

@@ -51,14 +51,14 @@ func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState,
 
 // checkNodes checks that the lockers of the session can get a quorum on c.
 func (s settings) checkNodes(ctx context.Context, c *cluster.Cluster, prefix string) (preflight.Result, error) {
-	result, err := preflight.Plan{Nodes: s.nodes, Config: s.config(c, prefix)}.Check(ctx, c)
+	result, err := preflight.Plan{Nodes: s.nodes, Config: s.lockerConfig(c, prefix)}.Check(ctx, c)
 	return result, s.suggestBestEffort(err)
 }
 
 // connect adds the lockers to on, and waits for a quorum if necessary. The caller must close
 // the lockers, even if there is an error.
 func (s session) connect(ctx context.Context, on *testbed) (err error) {
-	cfg := s.config(on.Cluster, on.prefix)
+	cfg := s.lockerConfig(on.Cluster, on.prefix)
 	if s.strict && s.nodes.Kind != cli.KindRemote {
 		if err := s.initNodes(ctx, on, cfg); err != nil {
 			return err
@@ -135,7 +135,7 @@ func (s settings) maxTTL() time.Duration {
 	return max(s.ttl, 30*time.Second)
 }
 
-func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
+func (s settings) lockerConfig(c *cluster.Cluster, prefix string) redlock.Config {
 	return redlock.Config{
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict, Fair: s.fair,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run

@@ -74,7 +74,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 			if !more {
 				return end
 			}
-			t.act(a)
+			t.recordAct(a)
 			continue
 		case <-interrupted:
 		case <-done:
@@ -147,7 +147,7 @@ func (t *timeline) recordInterval() {
 	fmt.Fprintln(t.out, b.line())
 }
 
-func (t *timeline) act(a nodes.Played) {
+func (t *timeline) recordAct(a nodes.Played) {
 	confirmed := a.Seen > 0 && a.Err == nil
 	for _, n := range a.Nodes {
 		if a.Fault.Lasts() {
