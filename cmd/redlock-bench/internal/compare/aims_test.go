@@ -26,15 +26,15 @@ func TestFairTargetsShowMisses(t *testing.T) {
 	var r comparison
 	add := func(scene string, rep int, f figures) {
 		f.Rate = 1
-		r.Taken = append(r.Taken, measurement{Scene: scene, Who: peer.FairName, Repetition: rep, Figures: &f})
+		r.Measurements = append(r.Measurements, measurement{Scene: scene, Who: peer.FairName, Repetition: rep, Figures: &f})
 	}
 	for i, overtaken := range []int{0, 4, 0} {
 		add(waitingName(1, 1, 0, 0), i+1, figures{Contended: part{"utilization": 0.8}})
 		add(waitingName(8, 8, 0, 0), i+1, figures{Contended: part{"utilization": 0.7, "max_overtaken": overtaken, "commands_per_handover": 150}})
 		add(modeWakeUp, i+1, figures{WakeUp: part{"lag_p50_ms": 3.5, "uncontended_cycle_ms": 0.4}})
 	}
-	r.Taken = append(r.Taken, measurement{Scene: waitingName(8, 8, 2, 0), Who: peer.FairName, Repetition: 1, Error: "gone"})
-	r.Aims = r.Taken.aims()
+	r.Measurements = append(r.Measurements, measurement{Scene: waitingName(8, 8, 2, 0), Who: peer.FairName, Repetition: 1, Error: "gone"})
+	r.Aims = r.Measurements.aims()
 	var got []string
 	for _, row := range r.fairTables()[0].Rows {
 		got = append(got, strings.Join(row[1:], "|"))

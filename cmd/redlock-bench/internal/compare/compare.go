@@ -191,7 +191,7 @@ func (r comparison) status(err error, interrupted bool) int {
 		return cli.ExitFailure
 	case interrupted:
 		return cli.ExitInterrupted
-	case !slices.ContainsFunc(r.Taken, func(t measurement) bool { return t.Figures != nil }):
+	case !slices.ContainsFunc(r.Measurements, func(t measurement) bool { return t.Figures != nil }):
 		return cli.ExitFailure
 	}
 	return cli.ExitOK

@@ -67,7 +67,7 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 	}
 	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
 	want := map[string]int{modeUncontended: 2, modeBusy: 2, modeContended: 2, modeAlive: 1}
-	for _, m := range c.Taken {
+	for _, m := range c.Measurements {
 		// Failures of third-party libraries do not fail this test.
 		if m.Who == "quorumlock" && (m.Error != "" || m.Figures.Cycles == 0 || m.Figures.Left == nil || *m.Figures.Left != 0 || m.Figures.Overlaps != 0) {
 			t.Errorf("%s, %s: %s %+v", m.Scene, m.Who, m.Error, m.Figures)
@@ -109,7 +109,7 @@ func TestComparisonInjectsFaultsAndLatency(t *testing.T) {
 	}
 	c, stdout, _ := runComparison(t, "-nodes", "spawn:3", "-modes", "fault,rtt", "-with", "quorumlock,redsync", "-c", "64", "-html", page, "-write", document)
 	faults := 0
-	for _, m := range c.Taken {
+	for _, m := range c.Measurements {
 		if m.Who != "quorumlock" {
 			continue
 		}
@@ -182,7 +182,7 @@ func TestComparisonFailsOnOverlappingHolders(t *testing.T) {
 		{measurements{broken}, false, cli.ExitFailure},
 		{measurements{broken, broken}, true, cli.ExitFailure},
 	} {
-		r := comparison{Taken: test.taken}
+		r := comparison{Measurements: test.taken}
 		if got := r.status(nil, test.interrupted); got != test.want {
 			t.Errorf("%+v: got status %d, want %d", r, got, test.want)
 		}

@@ -31,7 +31,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		AllowUnidentified: c.allowUnidentified,
 	}}
 	for _, l := range c.peers {
-		r.Rivals = append(r.Rivals, contestant{Library: l, Version: peer.Version(l.Module)})
+		r.Libraries = append(r.Libraries, contestant{Library: l, Version: peer.Version(l.Module)})
 	}
 	found, err := c.awaitNodes(ctx)
 	if err != nil {
@@ -46,12 +46,12 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	if stopped != nil {
 		r.Stopped = stopped.Error()
 	}
-	r.Taken, r.OtherPool = c.choosePools(all)
+	r.Measurements, r.OtherPool = c.choosePools(all)
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
-	r.Scenes = c.score(r.Taken)
-	r.StrictCost = r.Taken.strictCosts(r.Scenes)
+	r.Scenes = c.score(r.Measurements)
+	r.StrictCost = r.Measurements.strictCosts(r.Scenes)
 	if c.nodes.Kind != cli.KindEmbedded { // performance targets do not apply to embedded servers
-		r.Aims = r.Taken.aims()
+		r.Aims = r.Measurements.aims()
 	}
 	return r, nil
 }

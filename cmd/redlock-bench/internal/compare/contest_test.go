@@ -51,7 +51,7 @@ func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 		}
 		return figures{Seconds: 1, Rate: 5}, nil
 	}}.report(ctx)
-	if err != nil || !r.Interrupted || len(r.Taken) != 2 || len(r.Scenes) != 1 {
+	if err != nil || !r.Interrupted || len(r.Measurements) != 2 || len(r.Scenes) != 1 {
 		t.Errorf("%v, %+v", err, r)
 	}
 }

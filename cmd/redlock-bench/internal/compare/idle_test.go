@@ -11,8 +11,8 @@ import (
 
 func TestIdleModeReportsCPUOnce(t *testing.T) {
 	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "idle", "-with", "quorumlock,redsync", "-leases", "300", "-reps", "2")
-	if len(c.Taken) != 1 || c.Taken[0].Who != "quorumlock" || c.Taken[0].Figures == nil {
-		t.Fatalf("got %+v, want one measurement of quorumlock", c.Taken)
+	if len(c.Measurements) != 1 || c.Measurements[0].Who != "quorumlock" || c.Measurements[0].Figures == nil {
+		t.Fatalf("got %+v, want one measurement of quorumlock", c.Measurements)
 	}
 	r := c.Scenes[0].Rows[0]
 	if cores, is := r.Figures["idle_cores"]; !is || cores.Median < 0 || r.problems() != "" {

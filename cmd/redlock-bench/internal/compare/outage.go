@@ -119,7 +119,7 @@ func nodesDown(before, after health) (numbers []int) {
 
 // outageWarnings describes the servers' failures during the comparison.
 func (r comparison) outageWarnings() (warnings []string) {
-	all := slices.Concat(r.Taken, r.OtherPool)
+	all := slices.Concat(r.Measurements, r.OtherPool)
 	missed := make(map[int]int)
 	for _, t := range all {
 		for _, node := range t.NodesDown {

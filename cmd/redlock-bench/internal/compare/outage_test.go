@@ -51,8 +51,8 @@ func TestComparisonStopsWithoutMajority(t *testing.T) {
 				}
 				return figures{Rate: 5}, nil
 			}}.report(t.Context())
-			if err != nil || len(r.Taken) != 2 || r.Taken[0].Figures == nil || r.Taken[1].Figures != nil {
-				t.Fatalf("got %+v, %v; want one result and one failure", r.Taken, err)
+			if err != nil || len(r.Measurements) != 2 || r.Measurements[0].Figures == nil || r.Measurements[1].Figures != nil {
+				t.Fatalf("got %+v, %v; want one result and one failure", r.Measurements, err)
 			}
 			if got := strings.Join(r.Warnings(), "\n"); !strings.Contains(got, "incomplete: no quorum (1 of 3 nodes): node 2") {
 				t.Errorf("warnings do not state the cause:\n%s", got)
@@ -72,10 +72,10 @@ func TestComparisonContinuesWithoutFirstServer(t *testing.T) {
 		}
 		return figures{Rate: 5}, nil
 	}}.report(t.Context())
-	if err != nil || r.Stopped != "" || len(r.Taken) != len(s.plan()) || !strings.Contains(r.Server, ".") {
+	if err != nil || r.Stopped != "" || len(r.Measurements) != len(s.plan()) || !strings.Contains(r.Server, ".") {
 		t.Fatalf("got %+v, %v; want a full report with a server version", r, err)
 	}
-	for _, m := range r.Taken {
+	for _, m := range r.Measurements {
 		skipped := strings.HasPrefix(m.Error, "node 1 is unavailable")
 		if skipped == (m.Who == "quorumlock") || !slices.Equal(m.NodesDown, []int{1}) {
 			t.Errorf("got %+v, want only quorumlock measured, with node 1 down", m)

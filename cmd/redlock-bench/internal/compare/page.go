@@ -48,7 +48,7 @@ type curve struct {
 // html writes the report as a self-contained HTML page.
 func (r comparison) html(w io.Writer) error {
 	var names []string
-	for _, c := range r.Rivals {
+	for _, c := range r.Libraries {
 		names = append(names, c.Name)
 	}
 	var parts []chapterPage
@@ -88,7 +88,7 @@ func (sc scored) bars(metric string) bars {
 // curves returns each library's throughput curve for the first repetition of
 // sc.
 func (r comparison) curves(sc scored) (all []curve) {
-	for _, t := range r.Taken {
+	for _, t := range r.Measurements {
 		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
 			continue
 		}

@@ -31,7 +31,7 @@ func TestReportPublishesPoolWithBetterMedian(t *testing.T) {
 		results[in.Site.PoolSize] = next[1:]
 		return next[0], nil
 	}}.report(t.Context())
-	if err != nil || len(r.Taken) != 3 || len(r.OtherPool) != 3 {
+	if err != nil || len(r.Measurements) != 3 || len(r.OtherPool) != 3 {
 		t.Fatalf("got %+v, %v; want three measurements with each pool", r, err)
 	}
 	row := r.Scenes[0].Rows[0]

@@ -15,13 +15,13 @@ import (
 // stable; fields may be added.
 type comparison struct {
 	output.Heading
-	Took     float64            `json:"took_s"`
-	Server   string             `json:"server"` // such as "redis 7.0.15"
-	Settings comparisonSettings `json:"settings"`
-	Rivals   []contestant       `json:"implementations"`
-	Scenes   []scored           `json:"scenes"`
-	Aims     []aim              `json:"aims"`
-	Taken    measurements       `json:"measurements"` // raw data for Scenes and Aims
+	Took         float64            `json:"took_s"`
+	Server       string             `json:"server"` // such as "redis 7.0.15"
+	Settings     comparisonSettings `json:"settings"`
+	Libraries    []contestant       `json:"implementations"`
+	Scenes       []scored           `json:"scenes"`
+	Aims         []aim              `json:"aims"`
+	Measurements measurements       `json:"measurements"` // raw data for Scenes and Aims
 
 	Stopped    string       `json:"stopped,omitempty"`                 // the outage that ended the comparison early
 	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the worse of two pools
@@ -233,7 +233,7 @@ func (r *row) take(t measurement) {
 // overlaps returns the number of mutual exclusion violations in all
 // measurements.
 func (r comparison) overlaps() (n int) {
-	for _, t := range slices.Concat(r.Taken, r.OtherPool) {
+	for _, t := range slices.Concat(r.Measurements, r.OtherPool) {
 		if t.Figures != nil {
 			n += t.Figures.Overlaps
 		}

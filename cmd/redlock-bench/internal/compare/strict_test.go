@@ -22,12 +22,12 @@ func TestMedianIntervalMatchesSignTest(t *testing.T) {
 func TestStrictCostPairsRepetitions(t *testing.T) {
 	r := comparison{Scenes: []scored{{Name: "a", Title: "first"}, {Name: "b"}}}
 	for i, rate := range []float64{100, 400, 200, 800, 50, 1000} {
-		r.Taken = append(r.Taken,
+		r.Measurements = append(r.Measurements,
 			measurement{Scene: "a", Who: "quorumlock", Repetition: i + 1, Figures: &figures{Rate: rate}},
 			measurement{Scene: "a", Who: peer.StrictName, Repetition: i + 1, Figures: &figures{Rate: rate * (0.90 + 0.01*float64(i))}},
 			measurement{Scene: "b", Who: "quorumlock", Repetition: i + 1, Figures: &figures{Rate: rate}})
 	}
-	r.StrictCost = r.Taken.strictCosts(r.Scenes)
+	r.StrictCost = r.Measurements.strictCosts(r.Scenes)
 	var text, page strings.Builder
 	r.writeText(&text)
 	if err := r.html(&page); err != nil {

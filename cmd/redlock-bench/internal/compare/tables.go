@@ -98,10 +98,10 @@ func (r row) cell(column string, sc scored, c comparison) string {
 	case "limit":
 		return formatMetric("_rate", r.OfLimit)
 	case "alone": // uncontended throughput, for comparison with the "busy" scenario
-		return formatMetric("", median(c.Taken.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
+		return formatMetric("", median(c.Measurements.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
 	case "lone": // utilization relative to one client with the same latency
 		lone := waitingName(1, 1, 0, time.Duration(sc.RTTMS*float64(time.Millisecond)))
-		if q := ratio(c.Taken.of(sc.Name, r.Who), c.Taken.of(lone, r.Who), "utilization"); q != nil {
+		if q := ratio(c.Measurements.of(sc.Name, r.Who), c.Measurements.of(lone, r.Who), "utilization"); q != nil {
 			return cli.FormatNumber(*q) + "×"
 		}
 		return cli.NoValue
@@ -197,7 +197,7 @@ func (r comparison) chapters() []chapter {
 // guarantees.
 func (r comparison) contestants() output.Table {
 	t := output.Table{Title: "Libraries and settings", TextColumns: 4, Width: 23, Head: []string{"lock", "settings", "provides", "does not provide"}}
-	for _, c := range r.Rivals {
+	for _, c := range r.Libraries {
 		t.Rows = append(t.Rows, []string{c.Title + ", " + c.Version, c.Setup, strings.Join(c.Does, "; "), strings.Join(c.DoesNot, "; ")})
 	}
 	return t
@@ -218,7 +218,7 @@ func (r comparison) About() []string {
 		lines = append(lines, "Where go-redis's default pool is too small, a larger one was measured too; the better is shown.")
 	}
 	var cores []float64
-	for _, t := range r.Taken {
+	for _, t := range r.Measurements {
 		if t.Figures != nil && t.Figures.Others != nil {
 			cores = append(cores, t.Figures.metrics()["cores"])
 		}
@@ -245,7 +245,7 @@ func (r comparison) Warnings() (all []string) {
 		all = append(all, fmt.Sprintf("MUTUAL EXCLUSION VIOLATED: two workers held a key at the same time (occurrences: %d).", n))
 	}
 	if r.Interrupted {
-		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Taken)+len(r.OtherPool), "measurement")))
+		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Measurements)+len(r.OtherPool), "measurement")))
 	}
 	return append(all, r.outageWarnings()...)
 }

@@ -86,7 +86,7 @@ func TestComparisonMeasuresTargetsOfFair(t *testing.T) {
 	}
 	redisproc.Require(t)
 	c, stdout, _ := runComparison(t, "-quick", "-d", "300ms", "-modes", "waiting,wakeup")
-	for _, m := range c.Taken {
+	for _, m := range c.Measurements {
 		if m.Error != "" || m.Figures.Overlaps != 0 {
 			t.Errorf("%s: %s %+v", m.Scene, m.Error, m.Figures)
 		}
