@@ -32,7 +32,7 @@ func (r comparison) selectRows(rows []row) (shown []row) {
 // comparesLibraries reports whether the uncontended mode measured more than one
 // library.
 func (r comparison) comparesLibraries() bool {
-	return slices.ContainsFunc(r.of(modeUncontended), func(sc scored) bool {
+	return slices.ContainsFunc(r.of(modeUncontended), func(sc sceneResult) bool {
 		return slices.ContainsFunc(sc.Rows, func(other row) bool { return other.module() != sc.Rows[0].module() })
 	})
 }

@@ -73,7 +73,7 @@ func (r comparison) html(w io.Writer) error {
 	})
 }
 
-func (sc scored) bars(metric string) bars {
+func (sc sceneResult) bars(metric string) bars {
 	b := bars{Title: sc.Title + ", " + strings.Replace(metric, "_per_s", "/s", 1)}
 	longest := 0.0
 	for _, r := range sc.Rows {
@@ -87,7 +87,7 @@ func (sc scored) bars(metric string) bars {
 
 // curves returns each library's throughput curve for the first repetition of
 // sc.
-func (r comparison) curves(sc scored) (all []curve) {
+func (r comparison) curves(sc sceneResult) (all []curve) {
 	for _, t := range r.Measurements {
 		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
 			continue

@@ -80,7 +80,7 @@ func (all measurements) poolMedian(sc scenario, who, name string) float64 {
 
 // poolNotes returns a note that names each library's better pool in sc, and one
 // for each library whose other pool had overlaps or no result.
-func (r comparison) poolNotes(sc scored) []string {
+func (r comparison) poolNotes(sc sceneResult) []string {
 	var winners, problems []string
 	for _, row := range sc.Rows {
 		other := r.OtherPool.row(sc.Name, row.Who)

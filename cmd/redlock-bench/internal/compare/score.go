@@ -19,7 +19,7 @@ type comparison struct {
 	Server       string             `json:"server"` // such as "redis 7.0.15"
 	Settings     comparisonSettings `json:"settings"`
 	Libraries    []contestant       `json:"implementations"`
-	Scenes       []scored           `json:"scenes"`
+	Scenes       []sceneResult      `json:"scenes"`
 	Aims         []aim              `json:"aims"`
 	Measurements measurements       `json:"measurements"` // raw data for Scenes and Aims
 
@@ -59,8 +59,8 @@ type measurement struct {
 // measurements lists the runs of a comparison in execution order.
 type measurements []measurement
 
-// scored holds a scenario's results, with one row per library.
-type scored struct {
+// sceneResult holds a scenario's results, with one row per library.
+type sceneResult struct {
 	Name    string  `json:"name"`
 	Mode    string  `json:"mode"`
 	Title   string  `json:"title"`
@@ -149,9 +149,9 @@ func ratios(mine, theirs map[int]map[string]float64, metric string) (values []fl
 
 // score summarizes the measurements by scenario and library. It omits scenarios
 // that did not run.
-func (s compareSettings) score(all measurements) (results []scored) {
+func (s compareSettings) score(all measurements) (results []sceneResult) {
 	for _, sc := range s.scenarios() {
-		r := scored{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
+		r := sceneResult{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
 		for _, who := range sc.subjects {
 			row := all.row(sc.Name, who)
 			if sc.Mode == modeUncontended {

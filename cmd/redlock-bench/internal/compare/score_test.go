@@ -80,7 +80,7 @@ func TestRowReportsHungRuns(t *testing.T) {
 		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": measurement timed out"}},
 	} {
 		r := all.row(uncontendedName(1), "redsync")
-		if got := r.cell("cycles_per_s", scored{}, comparison{}); got != "hung" || r.Hung != 1 {
+		if got := r.cell("cycles_per_s", sceneResult{}, comparison{}); got != "hung" || r.Hung != 1 {
 			t.Errorf("%q, %+v", got, r)
 		}
 	}
@@ -114,7 +114,7 @@ func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 	for _, ch := range fromPages[[]chapter]("tables.json") {
 		for _, columns := range ch.Tables {
 			for _, c := range columns {
-				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" && c[1] != "lone" {
+				if got := row.cell(c[1], sceneResult{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" && c[1] != "lone" {
 					t.Errorf("%s: column %q (metric %s) has no value", ch.Title, c[0], c[1])
 				}
 			}

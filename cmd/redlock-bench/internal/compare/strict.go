@@ -29,7 +29,7 @@ type pairedRatio struct {
 var strictMetrics = [][2]string{{"cycles/s", "cycles_per_s"}, {"client CPU", "client_cpu_us"}, {"server CPU", "server_cpu_us"}}
 
 // strictCosts returns an entry for each scenario in which both locks were measured.
-func (all measurements) strictCosts(scenes []scored) (costs []strictCost) {
+func (all measurements) strictCosts(scenes []sceneResult) (costs []strictCost) {
 	for _, sc := range scenes {
 		c := strictCost{Scene: sc.Name, Title: sc.Title, Ratios: map[string]pairedRatio{}}
 		for _, m := range strictMetrics {

@@ -20,7 +20,7 @@ func TestMedianIntervalMatchesSignTest(t *testing.T) {
 }
 
 func TestStrictCostPairsRepetitions(t *testing.T) {
-	r := comparison{Scenes: []scored{{Name: "a", Title: "first"}, {Name: "b"}}}
+	r := comparison{Scenes: []sceneResult{{Name: "a", Title: "first"}, {Name: "b"}}}
 	for i, rate := range []float64{100, 400, 200, 800, 50, 1000} {
 		r.Measurements = append(r.Measurements,
 			measurement{Scene: "a", Who: "quorumlock", Repetition: i + 1, Figures: &figures{Rate: rate}},

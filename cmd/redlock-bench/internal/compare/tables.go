@@ -36,8 +36,8 @@ func fromPages[T any](name string) (data T) {
 }
 
 // of returns the results of a mode's scenarios.
-func (r comparison) of(mode string) []scored {
-	return slices.DeleteFunc(slices.Clone(r.Scenes), func(sc scored) bool { return sc.Mode != mode })
+func (r comparison) of(mode string) []sceneResult {
+	return slices.DeleteFunc(slices.Clone(r.Scenes), func(sc sceneResult) bool { return sc.Mode != mode })
 }
 
 // tables returns the chapter's tables, with one row per scenario and library.
@@ -81,7 +81,7 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 // cell returns the row's text for column, which names a metric (shown as its
 // median), a ratio to redsync ("× " and a metric), a maximum over the repetitions
 // ("max " and a metric), or a special column such as "lock".
-func (r row) cell(column string, sc scored, c comparison) string {
+func (r row) cell(column string, sc sceneResult, c comparison) string {
 	switch column {
 	case "lock":
 		return r.Title
