@@ -35,14 +35,14 @@ type aim struct {
 func (all measurements) aims() (found []aim) {
 	for _, a := range fromPages[[]aim]("aims.json") {
 		who := cmp.Or(a.Who, "quorumlock")
-		mine := all.of(a.Scene, who)
+		mine := all.metricsOf(a.Scene, who)
 		a.Value = median(mine, a.Metric)
 		switch {
 		case a.Against != "":
 			a.What, a.Unit = a.What+", against "+titleOf(a.Against), "×"
-			a.Value = ratio(mine, all.of(a.Scene, a.Against), a.Metric)
+			a.Value = ratio(mine, all.metricsOf(a.Scene, a.Against), a.Metric)
 		case a.AgainstScene != "":
-			a.Value, a.Unit = ratio(mine, all.of(a.AgainstScene, who), a.Metric), "×"
+			a.Value, a.Unit = ratio(mine, all.metricsOf(a.AgainstScene, who), a.Metric), "×"
 		case a.Largest && a.Value != nil:
 			a.Value = new(all.row(a.Scene, who).Figures[a.Metric].Max)
 		}

@@ -62,7 +62,7 @@ func (r comparison) chart() (c chart) {
 	}
 	var values, failures []string
 	y := chartTop
-	for _, sc := range r.of(modeUncontended) {
+	for _, sc := range r.scenesOf(modeUncontended) {
 		sc.Rows = r.selectRows(sc.Rows)
 		bars, workers, top := sc.bars(chartMetric).Each, cli.Plural(sc.Workers, "worker"), y
 		for i, column := range c.Columns {

@@ -32,7 +32,7 @@ func (r comparison) selectRows(rows []row) (shown []row) {
 // comparesLibraries reports whether the uncontended mode measured more than one
 // library.
 func (r comparison) comparesLibraries() bool {
-	return slices.ContainsFunc(r.of(modeUncontended), func(sc sceneResult) bool {
+	return slices.ContainsFunc(r.scenesOf(modeUncontended), func(sc sceneResult) bool {
 		return slices.ContainsFunc(sc.Rows, func(other row) bool { return other.module() != sc.Rows[0].module() })
 	})
 }
@@ -40,7 +40,7 @@ func (r comparison) comparesLibraries() bool {
 // serverCounts returns the distinct numbers of servers that the libraries used
 // in the uncontended mode, in ascending order.
 func (r comparison) serverCounts() (counts []int) {
-	for _, sc := range r.of(modeUncontended) {
+	for _, sc := range r.scenesOf(modeUncontended) {
 		for _, row := range sc.Rows {
 			counts = append(counts, r.serversOf(row))
 		}

@@ -54,7 +54,7 @@ func (r comparison) html(w io.Writer) error {
 	var parts []chapterPage
 	for _, ch := range r.chapters() {
 		p := chapterPage{Title: ch.Title, Tables: ch.tables(r)}
-		for _, sc := range r.of(ch.Mode) {
+		for _, sc := range r.scenesOf(ch.Mode) {
 			if ch.Bars != "" {
 				p.Bars = append(p.Bars, sc.bars(ch.Bars))
 			}

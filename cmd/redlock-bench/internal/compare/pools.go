@@ -72,7 +72,7 @@ func (s compareSettings) choosePools(all measurements) (chosen, other measuremen
 // if no run succeeded. Like a row, it omits failed and hung runs.
 func (all measurements) poolMedian(sc scenario, who, name string) float64 {
 	runs := slices.DeleteFunc(slices.Clone(all), func(t measurement) bool { return t.Pool != name })
-	if m := median(runs.of(sc.Name, who), poolMetric(sc.Mode)); m != nil {
+	if m := median(runs.metricsOf(sc.Name, who), poolMetric(sc.Mode)); m != nil {
 		return *m
 	}
 	return unknown

@@ -99,9 +99,9 @@ type spread struct {
 // baseline is the library against which ratios are computed.
 const baseline = "redsync"
 
-// of returns a library's metrics in a scenario, keyed by repetition. It omits
+// metricsOf returns a library's metrics in a scenario, keyed by repetition. It omits
 // failed and hung runs.
-func (all measurements) of(scenario, who string) map[int]map[string]float64 {
+func (all measurements) metricsOf(scenario, who string) map[int]map[string]float64 {
 	found := make(map[int]map[string]float64)
 	for _, t := range all {
 		if t.Scene == scenario && t.Who == who && t.Figures != nil && !t.Figures.hung() {
@@ -155,7 +155,7 @@ func (s compareSettings) score(all measurements) (results []sceneResult) {
 		for _, who := range sc.subjects {
 			row := all.row(sc.Name, who)
 			if sc.Mode == modeUncontended {
-				row.OfLimit = ratio(all.of(sc.Name, who), all.limitOf(who, s.nodes.Count, sc.Workers), "cycles_per_s")
+				row.OfLimit = ratio(all.metricsOf(sc.Name, who), all.limitOf(who, s.nodes.Count, sc.Workers), "cycles_per_s")
 			}
 			if row.Runs > 0 || len(row.Errors) > 0 {
 				r.Rows = append(r.Rows, row)
@@ -174,7 +174,7 @@ func (all measurements) limitOf(who string, nodes, workers int) map[int]map[stri
 	if lock, _ := peer.Named(who); lock.Single {
 		nodes = 1
 	}
-	return all.of(limitName(nodes, workers), benchmark)
+	return all.metricsOf(limitName(nodes, workers), benchmark)
 }
 
 func (all measurements) row(scenario, who string) row {
@@ -184,7 +184,7 @@ func (all measurements) row(scenario, who string) row {
 			r.take(t)
 		}
 	}
-	mine, theirs := all.of(scenario, who), all.of(scenario, baseline)
+	mine, theirs := all.metricsOf(scenario, who), all.metricsOf(scenario, baseline)
 	values := make(map[string][]float64)
 	for _, run := range mine {
 		for metric, v := range run {

@@ -33,7 +33,7 @@ func (all measurements) strictCosts(scenes []sceneResult) (costs []strictCost) {
 	for _, sc := range scenes {
 		c := strictCost{Scene: sc.Name, Title: sc.Title, Ratios: map[string]pairedRatio{}}
 		for _, m := range strictMetrics {
-			if each := ratios(all.of(sc.Name, peer.StrictName), all.of(sc.Name, "quorumlock"), m[1]); len(each) > 0 {
+			if each := ratios(all.metricsOf(sc.Name, peer.StrictName), all.metricsOf(sc.Name, "quorumlock"), m[1]); len(each) > 0 {
 				r := pairedRatio{Median: *medianOf(each)}
 				r.Low, r.High = medianInterval(each)
 				c.Ratios[m[1]] = r

@@ -35,8 +35,8 @@ func fromPages[T any](name string) (data T) {
 	return data
 }
 
-// of returns the results of a mode's scenarios.
-func (r comparison) of(mode string) []sceneResult {
+// scenesOf returns the results of a mode's scenarios.
+func (r comparison) scenesOf(mode string) []sceneResult {
 	return slices.DeleteFunc(slices.Clone(r.Scenes), func(sc sceneResult) bool { return sc.Mode != mode })
 }
 
@@ -54,7 +54,7 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 				t.TextColumns = i + 1
 			}
 		}
-		for _, sc := range r.of(ch.Mode) {
+		for _, sc := range r.scenesOf(ch.Mode) {
 			for _, row := range sc.Rows {
 				var cells []string
 				for _, c := range columns {
@@ -67,7 +67,7 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 	}
 	last := &all[len(all)-1]
 	last.Notes = slices.Clone(ch.Notes)
-	for _, sc := range r.of(ch.Mode) {
+	for _, sc := range r.scenesOf(ch.Mode) {
 		last.Notes = append(last.Notes, r.poolNotes(sc)...)
 		for _, row := range sc.Rows {
 			if wrong := row.problems(); wrong != "" {
@@ -98,10 +98,10 @@ func (r row) cell(column string, sc sceneResult, c comparison) string {
 	case "limit":
 		return formatMetric("_rate", r.OfLimit)
 	case "alone": // uncontended throughput, for comparison with the "busy" scenario
-		return formatMetric("", median(c.Measurements.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
+		return formatMetric("", median(c.Measurements.metricsOf(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
 	case "lone": // utilization relative to one client with the same latency
 		lone := waitingName(1, 1, 0, time.Duration(sc.RTTMS*float64(time.Millisecond)))
-		if q := ratio(c.Measurements.of(sc.Name, r.Who), c.Measurements.of(lone, r.Who), "utilization"); q != nil {
+		if q := ratio(c.Measurements.metricsOf(sc.Name, r.Who), c.Measurements.metricsOf(lone, r.Who), "utilization"); q != nil {
 			return cli.FormatNumber(*q) + "×"
 		}
 		return cli.NoValue
@@ -190,7 +190,7 @@ func (r comparison) Tables() (all []output.Table) {
 
 // chapters returns the report sections that have results.
 func (r comparison) chapters() []chapter {
-	return slices.DeleteFunc(fromPages[[]chapter]("tables.json"), func(ch chapter) bool { return len(r.of(ch.Mode)) == 0 })
+	return slices.DeleteFunc(fromPages[[]chapter]("tables.json"), func(ch chapter) bool { return len(r.scenesOf(ch.Mode)) == 0 })
 }
 
 // contestants returns a table of each library's version, settings and
