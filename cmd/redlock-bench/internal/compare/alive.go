@@ -39,9 +39,9 @@ func (r *renewals) renewed(key string, err error) {
 	r.last[key] = now
 }
 
-// count replaces the histogram of renewal intervals and returns the previous
+// swapHistogram replaces the histogram of renewal intervals and returns the previous
 // one. A zero argument stops recording.
-func (r *renewals) count(to load.Durations) load.Durations {
+func (r *renewals) swapHistogram(to load.Durations) load.Durations {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	from := r.intervals
@@ -83,17 +83,17 @@ func (t task) keepAlive(ctx context.Context, lock peer.Library, m meter) (locker
 		Rate: max(1, int(float64(t.Leases)/due.Seconds())),
 	}.Start(ctx, time.Now())
 	runtime.GC() // count only live objects
-	bare := heap()
+	bare := heapBytes()
 	c.Sleep(due + t.WarmUp)
 	recorded := load.NewDurations()
 	from := m.begin(ctx, c)
-	r.count(recorded)
+	r.swapHistogram(recorded)
 	c.Sleep(t.Length)
 	to := m.readLocal(c)
-	intervals := r.count(load.Durations{})
+	intervals := r.swapHistogram(load.Durations{})
 	to.servers = m.serversAfter(ctx)
 	runtime.GC()
-	full := heap()
+	full := heapBytes()
 	f.Cut = c.Stop(stopTimeout)
 
 	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
@@ -120,8 +120,8 @@ func (t task) keepAlive(ctx context.Context, lock peer.Library, m meter) (locker
 	return lockers, f, ctx.Err()
 }
 
-// heap returns the number of bytes in allocated heap objects.
-func heap() float64 {
+// heapBytes returns the number of bytes in allocated heap objects.
+func heapBytes() float64 {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
 	return float64(mem.HeapAlloc)

@@ -91,7 +91,7 @@ func (r comparison) chart() (c chart) {
 	case r.comparesLibraries():
 		notes = append(notes, "Libraries other than quorumlock are shown with the fastest of their measured settings.")
 	}
-	notes = slices.Concat(notes, failures, []string{r.where(), r.method()})
+	notes = slices.Concat(notes, failures, []string{r.provenance(), r.method()})
 	for _, note := range notes {
 		// Wrap skips text with consecutive spaces, which some CPU names have.
 		for line := range strings.Lines(cli.Wrap(strings.Join(strings.Fields(note), " "))) {

@@ -179,7 +179,7 @@ func Command(args []string, c cli.Console) (int, error) {
 		if image != nil {
 			err = errors.Join(err, r.svg(image))
 		}
-		return r, errors.Join(err, r.document(s.write))
+		return r, errors.Join(err, r.updateDocument(s.write))
 	}, comparison.status), nil
 }
 

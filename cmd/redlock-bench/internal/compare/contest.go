@@ -180,7 +180,7 @@ func (c contest) runStep(ctx context.Context, s step, prefix string, down []int)
 	}
 	defer func() { err = errors.Join(err, on.Close()) }()
 	if s.Mode == modeLimit {
-		return s.limit(ctx, on, prefix)
+		return s.measureLimit(ctx, on, prefix)
 	}
 	t := task{scenario: s.scenario, Who: s.who}
 	for _, n := range on.Nodes {

@@ -29,9 +29,9 @@ var benchmarkGrace = childGrace
 // lock.
 const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 
-// limit runs redis-benchmark on sc.Nodes nodes in parallel and returns the
+// measureLimit runs redis-benchmark on sc.Nodes nodes in parallel and returns the
 // cycle rate of the slowest. A cycle is one SET and one release script.
-func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
+func (sc scenario) measureLimit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
 		program, err = exec.LookPath("valkey-benchmark")

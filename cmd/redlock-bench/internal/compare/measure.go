@@ -116,7 +116,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	}
 	if err == nil {
 		time.Sleep(settleTime)
-		f.Left = t.left(ctx, m)
+		f.Left = t.countLeftovers(ctx, m)
 	}
 	// A Close error does not invalidate the results. A Close that hangs is
 	// abandoned, since the process is about to exit.
@@ -133,9 +133,9 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	return f, err
 }
 
-// left returns the number of lock keys on the servers that were not killed, or
+// countLeftovers returns the number of lock keys on the servers that were not killed, or
 // nil if another server is down or a scan fails.
-func (t task) left(ctx context.Context, m meter) *int {
+func (t task) countLeftovers(ctx context.Context, m meter) *int {
 	count := 0
 	for i, d := range m.servers {
 		if t.Act == nodes.Kill && i < t.Nodes {

@@ -18,22 +18,22 @@ func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, err
 	before := summarizeInterval(c, from, healthy, nil)
 	x := part{"healthy": before}
 	goroutines := runtime.NumGoroutine()
-	x["goroutines_before"], x["heap_before_mb"] = goroutines, heap()/(1<<20)
+	x["goroutines_before"], x["heap_before_mb"] = goroutines, heapBytes()/(1<<20)
 	act := (*process.Process).Kill
 	if t.Act == nodes.Stop {
 		act = (*process.Process).Suspend
 	}
-	if err := t.each(act); err != nil {
+	if err := t.forEachTarget(act); err != nil {
 		return nil, err
 	}
 	began := c.Now()
 	c.Sleep(t.Faulty)
 	over, hanging := c.Now(), c.InFlight()
-	x["goroutines_at_end_of_fault"], x["heap_at_end_of_fault_mb"] = runtime.NumGoroutine(), heap()/(1<<20)
+	x["goroutines_at_end_of_fault"], x["heap_at_end_of_fault_mb"] = runtime.NumGoroutine(), heapBytes()/(1<<20)
 	x["goroutines_more"] = runtime.NumGoroutine() - goroutines
 	var undone error
 	if t.Act == nodes.Stop {
-		undone = t.each((*process.Process).Resume)
+		undone = t.forEachTarget((*process.Process).Resume)
 		c.Sleep(t.After)
 		x["after"] = summarizeInterval(c, over, c.Now(), nil)
 	}
@@ -61,8 +61,8 @@ func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, err
 	return x, undone
 }
 
-// each calls do in parallel on the server process of each node to be faulted.
-func (t task) each(do func(*process.Process) error) error {
+// forEachTarget calls do in parallel on the server process of each node to be faulted.
+func (t task) forEachTarget(do func(*process.Process) error) error {
 	return load.Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
 		p, err := process.NewProcess(int32(t.PIDs[i]))
 		if err != nil {

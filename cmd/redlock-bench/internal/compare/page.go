@@ -68,7 +68,7 @@ func (r comparison) html(w io.Writer) error {
 		parts = append(parts, chapterPage{Title: t.Title, Tables: []output.Table{t}})
 	}
 	return htmlPage.Execute(w, map[string]any{
-		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.where(), "Warnings": r.Warnings(), "About": r.About(),
+		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.provenance(), "Warnings": r.Warnings(), "About": r.About(),
 		"Parts": append(parts, chapterPage{Title: r.contestants().Title, Tables: []output.Table{r.contestants()}}),
 	})
 }
@@ -112,9 +112,9 @@ func (r comparison) curves(sc sceneResult) (all []curve) {
 	return all
 }
 
-// where returns a sentence that gives the date, hardware and software of the
+// provenance returns a sentence that gives the date, hardware and software of the
 // comparison.
-func (r comparison) where() string {
+func (r comparison) provenance() string {
 	m := r.Machine
 	return fmt.Sprintf("Measured on %s on %d CPUs (%s), %s/%s %s, with %s and go-redis %s.",
 		r.Started.UTC().Format("2 January 2006"), m.CPUs, m.CPU, m.OS, m.Arch, m.Kernel, m.Go, r.Software.GoRedis)
@@ -147,10 +147,10 @@ func checkDocument(name string) error {
 	return nil
 }
 
-// document writes the report between the markers of the named Markdown file. It
+// updateDocument writes the report between the markers of the named Markdown file. It
 // does nothing if name is empty. If the comparison is incomplete, it returns
 // an error and leaves the file unchanged.
-func (r comparison) document(name string) error {
+func (r comparison) updateDocument(name string) error {
 	if name == "" {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (r comparison) document(name string) error {
 		return err
 	}
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "\n%s\n%s\n", r.where(), strings.Join(slices.Concat(r.About(), r.Warnings()), "\n"))
+	fmt.Fprintf(&b, "\n%s\n%s\n", r.provenance(), strings.Join(slices.Concat(r.About(), r.Warnings()), "\n"))
 	for _, t := range r.Tables() {
 		t.WriteMarkdown(&b)
 	}

@@ -41,20 +41,20 @@ func TestDocumentIsUnchangedAfterInterrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := comparison{Heading: output.Heading{Interrupted: true}}
-	if err := c.document(name); err == nil || !strings.Contains(err.Error(), "interrupted") {
+	if err := c.updateDocument(name); err == nil || !strings.Contains(err.Error(), "interrupted") {
 		t.Error(err)
 	}
-	if err := (comparison{Stopped: "no quorum"}).document(name); err == nil {
+	if err := (comparison{Stopped: "no quorum"}).updateDocument(name); err == nil {
 		t.Error("a comparison that stopped early was written")
 	}
 	if got, err := os.ReadFile(name); err != nil || string(got) != text {
 		t.Errorf("%v, %q", err, got)
 	}
-	if err := c.document(""); err != nil {
+	if err := c.updateDocument(""); err != nil {
 		t.Error(err)
 	}
 	c.Interrupted = false
-	if err := c.document(name + ".none"); !errors.Is(err, os.ErrNotExist) {
+	if err := c.updateDocument(name + ".none"); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
 	}
 }

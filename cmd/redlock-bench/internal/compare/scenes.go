@@ -67,7 +67,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 				sc.Length = s.length
 			}
 			if sc.subjects == nil {
-				sc.subjects = s.who(mode, func(peer.Library) bool { return true })
+				sc.subjects = s.selectLibraries(mode, func(peer.Library) bool { return true })
 			}
 			all = append(all, sc)
 		}
@@ -75,9 +75,9 @@ func (s compareSettings) scenarios() (all []scenario) {
 	return all
 }
 
-// who returns the names of the selected libraries that run in mode and satisfy the
+// selectLibraries returns the names of the selected libraries that run in mode and satisfy the
 // predicate.
-func (s compareSettings) who(mode string, can func(peer.Library) bool) []string {
+func (s compareSettings) selectLibraries(mode string, can func(peer.Library) bool) []string {
 	names := []string{}
 	for _, l := range s.peers {
 		if can(l) && (s.named || s.runsByDefault(l, mode)) {
@@ -186,7 +186,7 @@ func (s compareSettings) faults() (all []scenario) {
 		}
 		all = append(all, scenario{
 			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: standardWorkers,
-			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(modeFault, func(l peer.Library) bool { return !l.Single }),
+			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.selectLibraries(modeFault, func(l peer.Library) bool { return !l.Single }),
 		})
 	}
 	return all
@@ -204,7 +204,7 @@ func (s compareSettings) alive() (all []scenario) {
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
 			// Wait for the first renewal of the last lease, then measure two
 			// renewals of each.
-			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(modeAlive, func(l peer.Library) bool { return l.Renews }),
+			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.selectLibraries(modeAlive, func(l peer.Library) bool { return l.Renews }),
 		})
 	}
 	return all
@@ -220,7 +220,7 @@ func (s compareSettings) idle() (all []scenario) {
 		ttl := 20*time.Second + time.Duration(n)*time.Millisecond + s.length + s.length/10
 		all = append(all, scenario{
 			Name: fmt.Sprintf("idle %d", n), Title: cli.Plural(n, "idle lease"), Leases: n, TTL: ttl.Round(time.Second),
-			subjects: s.who(modeIdle, func(l peer.Library) bool { return l.Renews }),
+			subjects: s.selectLibraries(modeIdle, func(l peer.Library) bool { return l.Renews }),
 		})
 	}
 	return all

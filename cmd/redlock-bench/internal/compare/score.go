@@ -181,7 +181,7 @@ func (all measurements) row(scenario, who string) row {
 	r := row{Who: who, Title: titleOf(who), Figures: make(map[string]spread), VsRedsync: make(map[string]float64)}
 	for _, t := range all {
 		if t.Scene == scenario && t.Who == who {
-			r.take(t)
+			r.addMeasurement(t)
 		}
 	}
 	mine, theirs := all.metricsOf(scenario, who), all.metricsOf(scenario, baseline)
@@ -200,8 +200,8 @@ func (all measurements) row(scenario, who string) row {
 	return r
 }
 
-// take adds a run's counters and errors, but not its metrics, to r.
-func (r *row) take(t measurement) {
+// addMeasurement adds a run's counters and errors, but not its metrics, to r.
+func (r *row) addMeasurement(t measurement) {
 	r.pool = t.pool
 	failures := []string{t.Error}
 	if strings.HasPrefix(t.Error, errHung.Error()) {

@@ -58,7 +58,7 @@ func (s compareSettings) waiting() (all []scenario) {
 		}
 		if w.stopped > 0 {
 			sc.Title += fmt.Sprintf(", %d nodes hang", w.stopped)
-			sc.subjects = s.who(modeWaiting, func(l peer.Library) bool { return !l.Single })
+			sc.subjects = s.selectLibraries(modeWaiting, func(l peer.Library) bool { return !l.Single })
 		}
 		all = append(all, sc)
 	}
@@ -94,8 +94,8 @@ func awaitFirstRound(ctx context.Context, c *load.Pool) {
 // The caller must call resume, even if there is an error.
 func (t task) suspendNodes(ctx context.Context, m meter) (running meter, resume func() error, err error) {
 	t.Nodes = t.Stopped
-	resume = func() error { return t.each((*process.Process).Resume) }
-	if err := t.each((*process.Process).Suspend); err != nil {
+	resume = func() error { return t.forEachTarget((*process.Process).Resume) }
+	if err := t.forEachTarget((*process.Process).Suspend); err != nil {
 		return m, resume, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, hangSettleTime)
