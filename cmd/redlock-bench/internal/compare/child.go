@@ -18,9 +18,9 @@ const (
 	// childGrace is how long a child process may run beyond its scenario's
 	// planned duration.
 	childGrace = time.Minute
-	// childEnd is how long an interrupted child process has to release its
+	// childStopTimeout is how long an interrupted child process has to release its
 	// locks before it is killed.
-	childEnd = 10 * time.Second
+	childStopTimeout = 10 * time.Second
 )
 
 // errHung indicates that a measurement timed out.
@@ -39,7 +39,7 @@ func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	cmd := exec.CommandContext(ctx, self, MeasureName)
 	proc.SetProcessGroup(cmd) // so that Ctrl-C reaches the child only once, through Cancel
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = childEnd
+	cmd.WaitDelay = childStopTimeout
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	in, err := cmd.StdinPipe() // kept open, so that EOF means the parent has exited

@@ -169,7 +169,7 @@ func Command(args []string, c cli.Console) (int, error) {
 			}
 			defer image.Close()
 		}
-		if r, err = (contest{compareSettings: s, say: c.Progress(), measure: measureInChild}).report(ctx); err != nil {
+		if r, err = (contest{compareSettings: s, progress: c.Progress(), measure: measureInChild}).report(ctx); err != nil {
 			return r, err
 		}
 		r.writeText(text)

@@ -18,7 +18,7 @@ import (
 // A contest runs the measurements of a comparison.
 type contest struct {
 	compareSettings
-	say io.Writer // receives progress messages
+	progress io.Writer // receives progress messages
 
 	measure func(ctx context.Context, t task) (figures, error)
 }
@@ -92,7 +92,7 @@ func (c contest) run(ctx context.Context) (all measurements, stopped error) {
 		}
 		all = append(all, t)
 		left := time.Since(began) / time.Duration(len(all)) * time.Duration(len(steps)-len(all))
-		fmt.Fprintf(c.say, "%3d of %d, %v left: %s: %s\n", len(all), len(steps), left.Round(time.Second), s.title(), said)
+		fmt.Fprintf(c.progress, "%3d of %d, %v left: %s: %s\n", len(all), len(steps), left.Round(time.Second), s.title(), said)
 	}
 	return all, nil
 }

@@ -16,7 +16,7 @@ func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
 	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
 	s.workers = []int{8} // fits the default pool
 	var order []string
-	c := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, task task) (figures, error) {
+	c := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, task task) (figures, error) {
 		order = append(order, task.Who)
 		if len(task.Site.URLs) != 1 || task.Site.Prefix == "" || !task.Site.Fresh || task.Workers != 8 {
 			t.Errorf("%+v", task)
@@ -43,7 +43,7 @@ func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := 0
-	r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
+	r, err := contest{compareSettings: s, progress: io.Discard, measure: func(context.Context, task) (figures, error) {
 		done++
 		if done == 3 {
 			cancel()
@@ -59,7 +59,7 @@ func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 func TestRunDeletesAuxiliaryKeys(t *testing.T) {
 	servers, s := startRemote(t, "-modes uncontended -with quorumlock -c 1 -reps 1")
 	var key string
-	_, err := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
+	_, err := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
 		key = in.Site.Prefix + "k" + keyname.CounterMark
 		servers[1].Do("set", key, 1)
 		return figures{Rate: 5}, nil

@@ -37,8 +37,8 @@ type figures struct {
 // A part is a group of related results, keyed by JSON name.
 type part map[string]any
 
-// renamed maps JSON names to metric names where the two differ.
-var renamed = map[string]string{
+// metricNames maps JSON names to metric names where the two differ.
+var metricNames = map[string]string{
 	"unfinished": "unfinished_calls", "acquire_s": "acquire_all_s", "lost": "lost_leases",
 	"interval_p50_s": "renewal_interval_p50_s", "interval_longest_s": "renewal_interval_longest_s",
 }
@@ -58,7 +58,7 @@ func (f *figures) metrics() map[string]float64 {
 		for name, value := range figures {
 			switch v := value.(type) {
 			case float64:
-				if other, is := renamed[name]; is && under == "" {
+				if other, is := metricNames[name]; is && under == "" {
 					name = other
 				}
 				found[under+name] = v

@@ -26,7 +26,7 @@ type meter struct {
 type reading struct {
 	at            time.Duration // since the load began
 	own, others   float64       // CPU time of this process and of unrelated programs
-	served        float64       // CPU time of the servers that this program spawned
+	spawned       float64       // CPU time of the servers that this program spawned
 	allocs, bytes uint64
 	servers       []serverInfo
 }
@@ -49,15 +49,15 @@ func (m meter) readLocal(c *load.Pool) (r reading) {
 	runtime.ReadMemStats(&mem)
 	r.allocs, r.bytes = mem.Mallocs, mem.TotalAlloc
 	r.at = c.Now()
-	r.own, r.served = cpuTime(os.Getpid()), unknown
+	r.own, r.spawned = cpuTime(os.Getpid()), unknown
 	if len(m.pids) > 0 {
-		r.served = cpuTime(m.pids...)
+		r.spawned = cpuTime(m.pids...)
 	}
 	r.others = unknown
 	if all, err := cpu.Times(false); err == nil && len(all) > 0 && r.own >= 0 {
 		t := all[0]
 		busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal // User already includes guest time
-		r.others = busy - r.own - max(r.served, 0) - max(cpuTime(os.Getppid()), 0)
+		r.others = busy - r.own - max(r.spawned, 0) - max(cpuTime(os.Getppid()), 0)
 	}
 	return r
 }
@@ -82,8 +82,8 @@ func cpuTime(pids ...int) (sum float64) {
 // serverCPU returns the seconds of CPU time that the servers used between two
 // readings, or unknown.
 func serverCPU(from, to reading) float64 {
-	if from.served >= 0 && to.served >= 0 {
-		return to.served - from.served
+	if from.spawned >= 0 && to.spawned >= 0 {
+		return to.spawned - from.spawned
 	}
 	return growth(from.servers, to.servers, "used_cpu_sys", "used_cpu_user")
 }

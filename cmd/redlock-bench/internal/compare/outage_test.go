@@ -40,7 +40,7 @@ func TestComparisonStopsWithoutMajority(t *testing.T) {
 			}
 			servers, s := startRemote(t, "-modes uncontended -with quorumlock")
 			calls := 0
-			r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
+			r, err := contest{compareSettings: s, progress: io.Discard, measure: func(context.Context, task) (figures, error) {
 				calls++
 				if calls == 2 {
 					for _, server := range servers[1:] {
@@ -66,7 +66,7 @@ func TestComparisonContinuesWithoutFirstServer(t *testing.T) {
 	if err := servers[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
+	r, err := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
 		if in.Who != "quorumlock" || !slices.Equal(in.Site.Down, []int{0}) {
 			t.Errorf("measured %s with nodes %v down", in.Who, in.Site.Down)
 		}
@@ -85,7 +85,7 @@ func TestComparisonContinuesWithoutFirstServer(t *testing.T) {
 
 func TestOutageDoesNotHideOverlap(t *testing.T) {
 	servers, s := startRemote(t, "-modes uncontended -with redislock -c 1 -reps 1")
-	r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
+	r, err := contest{compareSettings: s, progress: io.Discard, measure: func(context.Context, task) (figures, error) {
 		return figures{Rate: 5, Overlaps: 1}, servers[0].Kill()
 	}}.report(t.Context())
 	if err != nil || r.overlaps() != 1 {

@@ -26,7 +26,7 @@ func TestReportPublishesPoolWithBetterMedian(t *testing.T) {
 		0:    {{Rate: 10}, {Rate: 900, Overlaps: 1}, {Rate: 10}},
 		4096: {{Rate: 20}, {Rate: 30}, {Rate: 5}},
 	}
-	r, err := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
+	r, err := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
 		next := results[in.Site.PoolSize]
 		results[in.Site.PoolSize] = next[1:]
 		return next[0], nil

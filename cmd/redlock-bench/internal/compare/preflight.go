@@ -21,7 +21,7 @@ func (c contest) awaitNodes(ctx context.Context) ([]cluster.NodeState, error) {
 	if err != nil {
 		return nil, err
 	}
-	checked.PrintWarnings(c.say)
+	checked.PrintWarnings(c.progress)
 	return checked.Nodes, c.countDown(ctx, checked.Quarantine)
 }
 
@@ -55,9 +55,9 @@ func (c contest) checkNodes(ctx context.Context) (preflight.Result, error) {
 
 func (c contest) countDown(ctx context.Context, quarantine time.Duration) error {
 	if quarantine > 0 {
-		fmt.Fprintf(c.say, "waiting: nodes cannot vote for %v because they may have restarted and lost locks\n", quarantine)
+		fmt.Fprintf(c.progress, "waiting: nodes cannot vote for %v because they may have restarted and lost locks\n", quarantine)
 	}
-	return preflight.CountDown(ctx, c.say, quarantine)
+	return preflight.CountDown(ctx, c.progress, quarantine)
 }
 
 // requirements returns what the planned measurements need from the nodes.

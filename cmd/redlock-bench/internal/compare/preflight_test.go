@@ -50,7 +50,7 @@ func TestComparisonWaitsAfterRestart(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	hang := func(context.Context, task) (figures, error) { return figures{}, nil }
-	all, err := contest{compareSettings: s, say: countdownSpy(cancel), measure: hang}.run(ctx)
+	all, err := contest{compareSettings: s, progress: countdownSpy(cancel), measure: hang}.run(ctx)
 	if len(all) != 1 || err != nil || ctx.Err() == nil {
 		t.Errorf("got %d measurements and error %v, want a countdown after the first", len(all), err)
 	}

@@ -47,9 +47,9 @@ func TestMeterReadsServerCPUFromInfo(t *testing.T) {
 		m.servers = append(m.servers, d)
 	}
 	measure := func() part {
-		from := reading{served: unknown, servers: m.serversBefore(t.Context())}
+		from := reading{spawned: unknown, servers: m.serversBefore(t.Context())}
 		servers[2].Do("eval", "for i = 1, 3e6 do end", 0)
-		to := reading{served: unknown, servers: m.serversAfter(t.Context())}
+		to := reading{spawned: unknown, servers: m.serversAfter(t.Context())}
 		return costOf(from, to, 1)
 	}
 	if cost := measure(); cost["server_cpu_us"] == nil || cost["server_commands"] != 1.0 {

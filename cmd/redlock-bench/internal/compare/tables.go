@@ -130,8 +130,8 @@ func (r row) cell(column string, sc sceneResult, c comparison) string {
 	return cli.NoValue
 }
 
-// counts lists the metrics that are whole numbers in each run.
-var counts = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases", "max_overtaken"}
+// integerMetrics lists the metrics that are whole numbers in each run.
+var integerMetrics = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases", "max_overtaken"}
 
 // formatMetric formats v in the unit implied by the metric's name. It returns
 // cli.NoValue if v is nil.
@@ -152,7 +152,7 @@ func formatMetric(metric string, v *float64) string {
 		return cli.FormatMicros(*v * 1e6)
 	case strings.Contains(metric, "bytes"):
 		return cli.FormatNumber(*v) + " B"
-	case *v < 100 && slices.Contains(counts, metric):
+	case *v < 100 && slices.Contains(integerMetrics, metric):
 		return fmt.Sprint(*v) // without a trailing ".0"
 	}
 	return cli.FormatNumber(*v)
