@@ -31,11 +31,11 @@ type Server struct {
 	mini     *miniredis.Miniredis
 	server   *server.Server // saved because mini.Server returns nil after Close
 	listener net.Listener
-	runID    string
-	started  time.Time
+	runID    string    // the run_id in INFO: random, so that a new Server looks like a restart
+	started  time.Time // the time from which INFO counts the uptime
 	peers    peers
 	longTTLs longTTLs
-	stop     chan struct{}
+	stop     chan struct{}  // closed by Close, to end expireKeys
 	running  sync.WaitGroup // tracks accept and expireKeys; Close waits for both
 }
 

@@ -18,11 +18,11 @@ const longestTTL = int64(100 * 365 * 24 * time.Hour / time.Millisecond)
 // longTTLs extends SET PX and PTTL to TTLs above longestTTL. It ignores the database
 // number, because lockers use only one.
 type longTTLs struct {
-	excess    sync.Map // by key, the int64 that the last SET PX removed from its TTL
-	forwarded sync.Map // set of the peers on which forward is running a command
+	excess    sync.Map // by key, the milliseconds (int64) that the last long SET PX had above longestTTL
+	forwarded sync.Map // set of the peers that forward created, whose PTTL handle leaves to miniredis
 }
 
-// handle implements the affected commands, and reports whether it handled this one.
+// handle runs a SET PX or PTTL that involves a TTL above longestTTL, and reports whether it did.
 func (l *longTTLs) handle(s *server.Server, p *server.Peer, command string, args []string) bool {
 	switch {
 	case command == "SET" && len(args) == 4 && strings.EqualFold(args[2], "PX"):
@@ -39,7 +39,7 @@ func (l *longTTLs) handle(s *server.Server, p *server.Peer, command string, args
 			return false
 		}
 		reply := l.forward(s, p, command, args[0])
-		// A short TTL means that the key has been replaced since.
+		// A short TTL means that the key was overwritten after the long SET, so excess does not apply.
 		if ttl, err := strconv.ParseInt(strings.Trim(reply, ":\r\n"), 10, 64); err == nil && ttl > longestTTL/2 {
 			reply = ":" + strconv.FormatInt(ttl+excess.(int64), 10) + "\r\n"
 		}

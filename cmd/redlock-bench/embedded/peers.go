@@ -18,17 +18,16 @@ const identifyCommand = "REDLOCKBENCHCONNECTION"
 
 // peers tracks the open connections of a Server.
 type peers struct {
-	mu     sync.Mutex // guards the fields below
-	last   int64
-	byID   map[int64]*peer
-	byPeer map[*server.Peer]*peer
+	mu     sync.Mutex             // guards the fields below
+	last   int64                  // the client ID assigned most recently
+	byID   map[int64]*peer        // by client ID
+	byPeer map[*server.Peer]*peer // by miniredis' own handle for the connection
 }
 
-// A peer is an accepted connection. It is tracked until miniredis stops serving
-// it.
+// A peer is an accepted connection. It is tracked until miniredis stops serving it.
 type peer struct {
 	net.Conn
-	id       int64
+	id       int64         // the reply to CLIENT ID
 	preamble []byte        // unread part of the identifyCommand request
 	killed   chan struct{} // closed by CLIENT KILL
 	gone     chan struct{} // closed after the connection's last command has run

@@ -21,14 +21,15 @@ func (j *Journal) Judge() (history.Verdict, error) {
 		all.Misordered = append(all.Misordered, v.Misordered...)
 		all.Broken = append(all.Broken, v.Broken...)
 	}
-	// The checker lists a key's violations by rule.
+	// Sort by key and then by rule, which is the order that checking the whole would give.
 	slices.SortStableFunc(all.Misordered, func(a, b history.Misorder) int {
 		return cmp.Or(cmp.Compare(a.First.Key, b.First.Key), cmp.Compare(a.Rule, b.Rule))
 	})
 	return all, j.Err()
 }
 
-// Waits yields each hold with the latency that [history.Waits] reports for it.
+// Waits yields each hold with its acquire latency, excluding the wait for other holders, as
+// [history.Waits] does.
 func (j *Journal) Waits() iter.Seq2[history.Hold, time.Duration] {
 	return func(yield func(history.Hold, time.Duration) bool) {
 		// A wait depends on only one earlier hold: the last to end, among those with a

@@ -1,5 +1,8 @@
-// Package journal records a lock history that may not fit in memory, and passes it to
-// package history in parts. The parts give the same results as the whole.
+// Package journal records a lock history that may not fit in memory, and passes it to the checker
+// in package history in parts. The parts give the same results as the whole.
+//
+// A hold is one lease as its holder observed it. A part is a series of one key's holds that can be
+// checked alone. It consists of blocks of consecutive holds, and a cut is where it ends.
 package journal
 
 import (
@@ -22,17 +25,17 @@ const (
 // A Journal records holds of exclusive locks. Its iterators end early if the temporary
 // file fails, so callers must check Err. It is not safe for concurrent use.
 type Journal struct {
-	records   *spool.Spool[record]
-	keys      []string
-	keyIndex  map[string]int32 // position in keys
-	blockSize int
+	records   *spool.Spool[record] // one for each hold
+	keys      []string             // the distinct lock keys, in the order first added
+	keyIndex  map[string]int32     // position in keys
+	blockSize int                  // number of holds in a full block; tests lower it
 }
 
-// A record is a history.Hold without pointers.
+// A record is a history.Hold without pointers. Its key is an index into Journal.keys.
 type record struct {
 	key, holder                             int32
 	fence                                   fence.Token
-	called, acquired, until, released, lost time.Duration
+	called, acquired, until, released, lost time.Duration // the times of the same names in history.Hold
 }
 
 // New returns an empty Journal. The caller must close it. For warn, see [spool.New].

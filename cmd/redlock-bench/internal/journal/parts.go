@@ -61,11 +61,12 @@ func (j *Journal) partSizes() []int {
 
 // A block summarizes consecutive holds of one key.
 type block struct {
-	size               int
-	began, ended       time.Duration // the range that contains all holds
+	size               int           // number of holds
+	began, ended       time.Duration // the first acquisition, and the latest end of a hold
 	minFence, maxFence fence.Token   // the range of the valid fencing tokens
 }
 
+// add extends b with h, the key's next hold.
 func (b *block) add(h history.Hold) {
 	b.size++
 	b.ended = max(b.ended, h.Acquired, endOf(h))

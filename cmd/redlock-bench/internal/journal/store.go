@@ -11,22 +11,21 @@ import (
 // because writers wait for the check.
 const storePartSize = 128
 
-// A Store is a fenced store that checks its log in parts as it grows. Each part has its
-// own [history.Store], in which a key's list starts with the last append that the key
-// accepted earlier. That append has the largest fencing token, so it alone decides whether
-// later tokens are stale or reused.
+// A Store is a fenced store: it keeps a list per key, and rejects appends with stale fencing tokens. To
+// save memory, it checks its log in parts as it grows. Each part has its own [history.Store], in which
+// a key's list starts with the last append that the key accepted earlier. That append has the largest
+// fencing token, so it alone decides whether later tokens are stale or reused.
 //
 // A Store is safe for concurrent use.
 type Store struct {
 	mu   sync.Mutex                // guards the fields below
-	last map[string]history.Append // by key, except for keys in the current part
+	last map[string]history.Append // each key's last accepted append, unless the key is in the current part
 
-	// The current part.
-	store   *history.Store
-	appends []history.Append
+	store   *history.Store   // the lists of the current part
+	appends []history.Append // the current part's appends, accepted or not
 
-	accepted  int
-	misplaced []history.Misplaced
+	accepted  int                 // number of appends accepted in all parts
+	misplaced []history.Misplaced // the violations found in finished parts
 }
 
 // NewStore returns an empty Store.

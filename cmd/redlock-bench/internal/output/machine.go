@@ -90,12 +90,10 @@ var CurrentSoftware = sync.OnceValue(func() Software {
 // pseudoCommit matches the commit hash in a module pseudo-version.
 var pseudoCommit = regexp.MustCompile(`[.-]\d{14}-([0-9a-f]{12})(?:\+|$)`)
 
-// modifiedSuffix is appended to the commit hash if the working tree has uncommitted
-// changes.
+// modifiedSuffix is appended to the commit hash if the working tree has uncommitted changes.
 const modifiedSuffix = ", with changes"
 
-// commitOf returns the commit recorded in info, or "" if there is none, as with
-// go run or -buildvcs=false.
+// commitOf returns the commit recorded in info, or "" if none is, as with go run or -buildvcs=false.
 func commitOf(info *debug.BuildInfo) string {
 	commit, changed := "", false
 	for _, s := range info.Settings {
@@ -126,8 +124,7 @@ func sourceCommit() string {
 		out, err := exec.Command("git", append([]string{"-C", filepath.Dir(file)}, args...)...).Output()
 		return strings.TrimSpace(string(out)), err
 	}
-	// The module cache may be inside an unrelated repository, so check that
-	// this file is tracked.
+	// The module cache may be inside an unrelated repository, so check that this file is tracked.
 	if _, err := git("ls-files", "--error-unmatch", filepath.Base(file)); err != nil {
 		return ""
 	}

@@ -5,15 +5,15 @@
 //
 //	go test ./cmd/redlock-bench/internal/pause -run '^$' -bench Pause -benchtime 1x
 //
-// Each event gets new servers, which all libraries use at the same time. Each library has
-// two clients. The first locks and releases a new key every 10 ms, and its pause is the
-// longest time between two grants. New keys keep out the luck of a fault that strands a
-// lock until its TTL ends. Before a fault, the first client also takes a lock and keeps
-// it, and the second tries to take the same lock every 10 ms.
+// Each event gets new servers, which all libraries use at the same time. Each library has two
+// clients. The first locks and releases a new key every 10 ms, and its pause is the longest time
+// between two grants. The keys are new because a fault may, by chance, leave a lock in place until
+// it expires, which would add to the pause. Before a fault, the first client also takes a lock and
+// keeps it, and the second tries to take the same lock every 10 ms.
 //
-// quorumlock has its default settings and default go-redis clients. The peers are tuned to
-// recover as early as they can: they retry every 2 ms, and their go-redis clients never back
-// off, and reload a Cluster's slot map about every 200 ms.
+// quorumlock has its default settings and default go-redis clients. The other libraries, or peers,
+// are tuned to recover as early as they can: they retry every 2 ms, and their go-redis clients
+// never back off, and reload a Cluster's slot map about every 200 ms.
 //
 // On a Cluster, quorumlock uses FromShards, and a peer stores each lock on one master. The
 // master that is killed has all the peers' keys and one of quorumlock's three slots. A

@@ -12,10 +12,10 @@ import (
 // operating system deletes it when it is closed or the process ends.
 // After a failed write, the array is in memory instead.
 type tempFile[T any] struct {
-	file   *os.File
+	file   *os.File    // nil before the first write, and after the move to memory
 	length int64       // number of records in file
 	memory []T         // all records, or nil if no write has failed
-	warn   func(error) // may be nil
+	warn   func(error) // if not nil, called with the write error that caused the move to memory
 }
 
 // write stores records, starting at index. It fails only if earlier records are lost.
@@ -38,7 +38,7 @@ func (f *tempFile[T]) write(records []T, index int64) error {
 	return nil
 }
 
-// moveToMemory reads the file and deletes it, since spawned servers may need the space.
+// moveToMemory reads the file into f.memory and deletes it, to free disk space for spawned servers.
 func (f *tempFile[T]) moveToMemory() error {
 	all := make([]T, f.length)
 	if f.length > 0 {
@@ -51,6 +51,7 @@ func (f *tempFile[T]) moveToMemory() error {
 	return nil
 }
 
+// writeFile is like write, but returns an error instead of moving to memory.
 func (f *tempFile[T]) writeFile(records []T, index int64) error {
 	if f.file == nil {
 		file, err := createTemp()
@@ -92,7 +93,7 @@ func fileError(op string, err error) error {
 		return nil
 	}
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-		err = pathErr.Err // the path names a file that does not exist
+		err = pathErr.Err // omit the path: the file was never created, or is already unlinked
 	}
 	return fmt.Errorf("%s a temporary file in %s: %w: set %s to a writable directory with free space", op, os.TempDir(), err, dirVariable)
 }

@@ -7,9 +7,9 @@ const readAhead = 64
 
 // A cursor reads one sorted chunk of the file.
 type cursor[T any] struct {
-	buffer    [readAhead]T
-	unread    []T   // the rest of buffer
-	next, end int64 // range of the records that are not buffered yet
+	buffer    [readAhead]T // the records that were read from the file last
+	unread    []T          // the part of buffer that has not been yielded yet
+	next, end int64        // range of the records that are not buffered yet
 }
 
 // fill reads the next records. It leaves c.unread empty at the end of the chunk.

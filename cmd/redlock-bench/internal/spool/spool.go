@@ -1,4 +1,5 @@
-// Package spool stores and sorts more records than fit in memory.
+// Package spool stores and sorts more records than fit in memory. It writes them to a temporary
+// file in chunks of a fixed size, sorts each chunk, and merges the chunks while reading.
 package spool
 
 import (
@@ -17,8 +18,8 @@ type Spool[T any] struct {
 	chunk   []T // the records that are not in the file
 	file    tempFile[T]
 	stored  int64 // number of records in the file
-	sorted  bool  // each chunk is sorted
-	err     error
+	sorted  bool  // whether each chunk is sorted; Add clears it
+	err     error // the first failure of the file; see Err
 }
 
 // New returns an empty Spool that keeps chunkSize records in memory and orders records
@@ -77,6 +78,7 @@ func (s *Spool[T]) sortChunks() {
 	}
 }
 
+// sortChunk sorts the file's records in [start, end), with s.chunk as its buffer.
 func (s *Spool[T]) sortChunk(start, end int64) error {
 	records := s.chunk[:end-start]
 	if err := s.file.read(records, start); err != nil {
