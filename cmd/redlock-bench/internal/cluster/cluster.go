@@ -1,5 +1,9 @@
-// Package cluster starts the nodes of a benchmark, or attaches to running ones, and
-// inspects their keys.
+// Package cluster starts the nodes of a benchmark, or attaches to running ones, and inspects their
+// keys. A cluster here is any set of nodes, not a Redis Cluster.
+//
+// Nodes are embedded (in this process), spawned (child processes), Compose containers or remote
+// (the user's URLs). An inspection scans a node for the keys under one run's prefix. It tells locks
+// from auxiliary keys, such as fence counters, which may outlive their locks.
 package cluster
 
 import (
@@ -46,14 +50,14 @@ type Cluster struct {
 
 	AllowUnidentified bool // Inspect accepts nodes that deny INFO
 
-	connector cli.Connector
+	connector cli.Connector  // finds each node's master, and holds the TLS certificates
 	stop      []func() error // cleanup functions, called in reverse order
 }
 
 // Start starts the nodes of set, or attaches to them if they already run. If onDisk is
 // set, spawned nodes persist every write. On success, the caller must call Close.
 func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err error) {
-	c = &Cluster{Durable: set.Kind != cli.KindRemote} // local nodes keep their data unless the drill command restarts them
+	c = &Cluster{Durable: set.Kind != cli.KindRemote} // only a drill makes local nodes lose data
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -128,8 +132,7 @@ func (c *Cluster) AddProxies(rtt []time.Duration) error {
 	return nil
 }
 
-// addedRTT returns the delay for a node, assigning the values of rtt in
-// rotation.
+// addedRTT returns the delay for a node, assigning the values of rtt in rotation.
 func addedRTT(rtt []time.Duration, node int) time.Duration {
 	if len(rtt) == 0 {
 		return 0
@@ -171,6 +174,7 @@ func (c *Cluster) InspectNode(ctx context.Context, n cli.Node, prefix string) No
 	return s
 }
 
+// fillState inspects n, and sets all fields of s except URL, Err and Scanned.
 func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *NodeState) error {
 	scanCtx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -181,7 +185,7 @@ func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *N
 		return err
 	}
 	defer d.Close()
-	defer context.AfterFunc(ctx, func() { d.Close() })() // a read honors only the deadline of ctx
+	defer context.AfterFunc(ctx, func() { d.Close() })() // a read ignores cancellation, so interrupt it
 	s.Server, err = d.Name(connectCtx)
 	switch denied := deniesInfo(err); {
 	case denied && c.AllowUnidentified:
@@ -272,8 +276,7 @@ func NewClient(nodeURL string, certs redisaddr.Certificates) (nodes.Direct, erro
 	return nodes.Reach(opts), nil
 }
 
-// Leftovers returns the lock keys in found, node by node, and the nodes that could not
-// be inspected.
+// Leftovers returns the lock keys in found, node by node, and the nodes whose inspection failed.
 func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 	for _, s := range found {
 		if s.Err != nil {
@@ -286,8 +289,8 @@ func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 	return keys, failed
 }
 
-// CheckUsable returns an error if a node already has a lock key under the inspected
-// prefix, or if fewer than a majority of the nodes responded, even with an error.
+// CheckUsable returns an error if a benchmark must not start: a node already has a lock key under
+// the inspected prefix, or no majority of the nodes replied. An error reply counts as a reply.
 func CheckUsable(found []NodeState) error {
 	keys, notAsked := Leftovers(found)
 	if len(keys) > 0 {

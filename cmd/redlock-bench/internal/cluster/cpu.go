@@ -11,8 +11,8 @@ import (
 
 // A CPUTime is the CPU time that a server process has used. The zero CPUTime is unknown.
 type CPUTime struct {
-	runID   string
-	seconds float64
+	runID   string  // the server's run_id, which identifies the process
+	seconds float64 // user and system time together
 }
 
 // Since returns the CPU time between an earlier reading and t. It returns false if either
@@ -38,6 +38,7 @@ func (c *Cluster) ReadCPU(ctx context.Context, found []NodeState, prefix string)
 	return times
 }
 
+// readCPU returns the CPU time of n's master, which in a Redis Cluster is the one that serves prefix.
 func (c *Cluster) readCPU(ctx context.Context, n cli.Node, prefix string) (CPUTime, error) {
 	d, err := c.NewMasterClient(ctx, n, prefix)
 	if err != nil {

@@ -17,13 +17,14 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// ExpiryLag is how long a key may outlast its client's estimate. The timers of an embedded server
-// fall behind on a busy machine.
+// ExpiryLag is how long a key may remain on a node after its client expects it to expire. The
+// timers of an embedded server fall behind on a busy machine.
 const ExpiryLag = 100 * time.Millisecond
 
 // DeleteLocks deletes the named locks and their fence counters without a scan, which is slow on a
-// large database. It returns the locks that a majority would have kept for longer than [ExpiryLag],
-// and an error for each node that fails, unless found already has one.
+// large database. It returns the locks that were still held: a majority had the same lock token,
+// with a TTL above [ExpiryLag]. It also returns an error for each node that fails, unless that
+// node's earlier inspection, in found, failed too.
 func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix string, locks []string) (held []string, failures []error) {
 	type lease struct{ lock, token string }
 	votes := map[lease]int{}
@@ -56,7 +57,8 @@ func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix str
 	return held, failures
 }
 
-// deleteOnNode deletes locks and their counters from n, and returns the token that each lock had.
+// deleteOnNode deletes locks and their fence counters from n. It returns the lock token of each
+// lock whose TTL was above ExpiryLag.
 func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, locks []string) (map[string]string, error) {
 	d, err := c.NewMasterClient(ctx, n, prefix)
 	if err != nil {
@@ -84,13 +86,14 @@ func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, l
 	return tokens, checkDeleted(ctx, d, deleted.Err(), keys...)
 }
 
-// checkDeleted returns err, the result of deleting keys from d, or nil if none of them
-// exists. A server that rejects writes, such as a replica, may never have had them.
+// checkDeleted returns err, the result of deleting keys from d. If err is an error reply but none
+// of the keys exists, it returns nil: a server that rejects writes, such as a replica, may never
+// have had them.
 func checkDeleted(ctx context.Context, d nodes.Direct, err error, keys ...string) error {
 	if _, rejected := errors.AsType[redis.Error](err); !rejected {
 		return err
 	}
-	for range 10 { // a replica's master may be deleting them
+	for range 10 { // retry, because a replica's master may be deleting them
 		values, readErr := d.MGet(ctx, keys...).Result()
 		if readErr != nil {
 			break

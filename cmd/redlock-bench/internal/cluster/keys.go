@@ -17,17 +17,15 @@ import (
 // KeyRoot is the start of every key that a benchmark writes.
 const KeyRoot = "redlock-bench:"
 
-// Keys returns the keys on d that start with prefix, split into locks and the auxiliary
-// keys that may outlive a lock: fence counters, and the queues, flag and reservations
-// of Config.Fair. One of the last three counts as a lock if it never expires. Marker
-// keys are omitted.
+// Keys returns the keys on d that start with prefix, split into locks and auxiliary keys, which may
+// outlive a lock. Those are fence counters, and the queues, flag and reservations of Config.Fair. A
+// key of Config.Fair that never expires counts as a lock. Marker keys are omitted.
 func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, err error) {
 	locks, auxiliary, _, err = scanKeys(ctx, d, prefix)
 	return locks, auxiliary, err
 }
 
-// scanKeys is like Keys, but also returns the shortest TTL among the locks, or zero if none
-// is known.
+// scanKeys is like Keys, but also returns the locks' shortest TTL, or zero if none is known.
 func scanKeys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, shortest time.Duration, err error) {
 	found, auxiliary, err := d.Keys(ctx, prefix)
 	if err != nil {

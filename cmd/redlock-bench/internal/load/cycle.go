@@ -47,8 +47,7 @@ const (
 	numResults
 )
 
-// FailureNames are the names of the failures in text and JSON, indexed by Result minus
-// Held.
+// FailureNames are the names of the failures in text and JSON, indexed by Result minus Held.
 var FailureNames = [numResults - Held]string{"held", "no_quorum", "too_slow", "lost", "timeout", "closed", "other"}
 
 // Reasons for a cycle to end early.
@@ -58,9 +57,8 @@ var (
 	errLost        = errors.New("lease lost while held")
 )
 
-// classify maps err to a Result. It checks context errors last, because a
-// failed attempt wraps per-node errors and a node timeout must not count as a
-// caller timeout.
+// classify maps err to a Result. It checks context errors last, because a failed attempt wraps
+// per-node errors and a node timeout must not count as a caller timeout.
 func classify(err error) Result {
 	if err == nil {
 		return OK
@@ -126,7 +124,7 @@ func (w *worker) takeCycles(before time.Duration) []Cycle {
 	for n > 0 && all[n-1].Ended >= before {
 		n--
 	}
-	// Leave room for a similar number, so that the worker need not grow the slice again.
+	// Allocate for a similar number of cycles, so that the worker need not grow the slice again.
 	w.cycles = make([]Cycle, 0, len(all)+len(all)/8)
 	w.cycles = append(w.cycles, all[n:]...)
 	return all[:n]
@@ -211,12 +209,13 @@ func (t Durations) Latency() *Latency {
 	return &Latency{P50: at(50), P99: at(99), P999: at(99.9), Max: micros(time.Duration(t.Max()))}
 }
 
+// micros returns d in microseconds.
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
 // Summary aggregates a set of cycles.
 type Summary struct {
 	OK, Interrupted, Failed int64            // number of cycles by outcome
-	Failures                map[string]int64 // has an entry for each of FailureNames
+	Failures                map[string]int64 // failed cycles by kind; has an entry for each of FailureNames
 	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
 	Acquire, Hold, Release, Cycle Durations
 	// Durations of the last call of failed cycles. FailedAcquire counts from the scheduled start.

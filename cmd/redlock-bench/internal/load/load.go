@@ -1,5 +1,6 @@
-// Package load runs concurrent workers that acquire, hold and release locks, and
-// records the timing and result of every cycle.
+// Package load runs concurrent workers that acquire, hold and release locks. One such sequence is a
+// cycle, whose timing and result the package records. A [Config] describes a workload, and a [Pool]
+// is the workers that run it. Times are offsets from the pool's epoch.
 package load
 
 import (
@@ -70,12 +71,12 @@ func NumberedKeys(prefix string, n int) []string {
 // epoch passed to Start.
 type Pool struct {
 	Config
-	epoch    time.Time
+	epoch    time.Time // the time from which all offsets count
 	workers  []*worker
-	ctx      context.Context // canceled to abort calls in flight
-	cancel   context.CancelFunc
-	stopping chan struct{} // closed to stop the workers after their current cycle
-	done     chan struct{} // closed when all workers have stopped
+	ctx      context.Context    // canceled to abort calls in flight
+	cancel   context.CancelFunc // cancels ctx
+	stopping chan struct{}      // closed to stop the workers after their current cycle
+	done     chan struct{}      // closed when all workers have stopped
 }
 
 // A worker runs cycles sequentially on one goroutine.
@@ -83,22 +84,21 @@ type worker struct {
 	*Pool
 	id, index int // id is unique across pools; index is the position in this pool
 	locker    peer.Locker
-	names     []string
-	rand      *rand.Rand
-	timer     *time.Timer
-	leases    int // number of leases that attempted a write to Store
+	names     []string    // the keys that the worker picks from
+	rand      *rand.Rand  // picks each cycle's key
+	timer     *time.Timer // reused for every pause and hold
+	leases    int         // number of leases that attempted a write to Store
 
 	callBegan atomic.Int64 // start time of the call in flight, or 0 if there is none
 	releasing atomic.Bool  // whether that call is a release
 
-	mu         sync.Mutex // guards the fields below
-	cycles     []Cycle
-	counts     [numResults]int64
-	firstError [numResults]error
+	mu         sync.Mutex        // guards the fields below
+	cycles     []Cycle           // finished and not yet drained, oldest first
+	counts     [numResults]int64 // number of finished cycles, indexed by Result
+	firstError [numResults]error // indexed by Result
 }
 
-// Start starts the workers. They run until ctx is canceled, all cycles are done, or
-// Stop is called.
+// Start starts the workers. They run until ctx is canceled, all cycles are done, or Stop is called.
 func (l Config) Start(ctx context.Context, epoch time.Time) *Pool {
 	l.Backoff = cmp.Or(l.Backoff, failurePause)
 	c := &Pool{Config: l, epoch: epoch, stopping: make(chan struct{}), done: make(chan struct{})}
@@ -137,10 +137,9 @@ func (c *Pool) Sleep(d time.Duration) {
 // Done returns a channel that is closed when all workers have stopped.
 func (c *Pool) Done() <-chan struct{} { return c.done }
 
-// Stop tells the workers to release their leases and start no new cycles, and
-// waits for them. It cancels the calls that are still in flight after timeout
-// and returns their number; some of them may never return. Stop must be called
-// only once.
+// Stop tells the workers to release their leases and start no new cycles, and waits for them. It
+// cancels the calls that are still in flight after timeout and returns their number; some of them
+// may never return. Stop must be called only once.
 func (c *Pool) Stop(timeout time.Duration) (abandoned int) {
 	defer c.cancel()
 	close(c.stopping)
@@ -186,9 +185,8 @@ func (w *worker) work(todo int) {
 	for n := 0; n != todo && w.ctx.Err() == nil; n++ {
 		due := w.Now()
 		if w.Rate > 0 {
-			// Never skip overdue cycles: real requests keep arriving during a
-			// stall, so skipping them would hide latency (coordinated
-			// omission).
+			// Never skip overdue cycles: real requests keep arriving during a stall, so skipping them
+			// would hide latency (coordinated omission).
 			due = began + time.Duration(float64(n*w.Workers+w.index)/float64(w.Rate)*float64(time.Second))
 			w.pause(due - w.Now())
 		}
@@ -214,6 +212,7 @@ func (w *worker) pause(d time.Duration) {
 	}
 }
 
+// beginCall records an acquire or release for InFlight, and returns its start time, which is never 0.
 func (w *worker) beginCall(releasing bool) time.Duration {
 	now := max(w.Now(), 1)
 	w.releasing.Store(releasing)
@@ -221,13 +220,13 @@ func (w *worker) beginCall(releasing bool) time.Duration {
 	return now
 }
 
+// endCall records that no call is in flight, and returns the current time.
 func (w *worker) endCall() time.Duration {
 	w.callBegan.Store(0)
 	return w.Now()
 }
 
-// runCycle acquires, holds and releases one lock. due is the scheduled start
-// time.
+// runCycle acquires, holds and releases one lock. due is the scheduled start time.
 func (w *worker) runCycle(due time.Duration) {
 	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.beginCall(false)}
 	lease, err := w.acquire(w.names[c.key])
@@ -281,9 +280,8 @@ func (w *worker) record(c Cycle, err error) {
 	}
 }
 
-// write appends to Store with the cycle's fencing token. It does nothing
-// without a store or a token. Workers call it just before releasing, even if
-// the lease was lost, because a write that late may carry a stale token.
+// write appends to Store with the cycle's fencing token, if there are both. Workers call it just
+// before releasing, even if the lease was lost, so that Store also sees writes with stale tokens.
 func (w *worker) write(c Cycle) {
 	if w.Store == nil || !c.Fence.Valid() {
 		return

@@ -24,8 +24,7 @@ func NewKeyPrefix(nodes cli.NodeSet) string {
 	return cluster.KeyRoot + "{" + hex.EncodeToString(b) + "}:"
 }
 
-// WarmUp acquires and releases a lock with each locker, to establish connections before
-// a measurement.
+// WarmUp acquires and releases a lock with each locker, so that it connects before a measurement.
 func WarmUp(ctx context.Context, lockers []peer.Locker, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -38,16 +37,14 @@ func WarmUp(ctx context.Context, lockers []peer.Locker, timeout time.Duration) e
 	})
 }
 
-// CloseAll closes lockers concurrently, which releases their leases. It does so even if
-// ctx is canceled.
+// CloseAll closes lockers concurrently, which releases their leases, even if ctx is canceled.
 func CloseAll(ctx context.Context, lockers []peer.Locker) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
 	defer cancel()
 	return Parallel(len(lockers), func(i int) error { return lockers[i].Close(ctx) })
 }
 
-// Parallel calls do(0) through do(n-1) concurrently, waits for all calls and joins
-// their errors.
+// Parallel calls do(0) through do(n-1) concurrently, waits for all calls and joins their errors.
 func Parallel(n int, do func(i int) error) error {
 	return errors.Join(cli.FanOut(n, do)...)
 }
@@ -55,9 +52,8 @@ func Parallel(n int, do func(i int) error) error {
 // StopTimeout is how long calls may take to return when a workload ends.
 const StopTimeout = 200 * time.Millisecond
 
-// StartBlocked acquires one key with holder and starts workers that all compete
-// for that key. The caller must not use holder for anything else. The returned
-// end function stops the workers and releases the key.
+// StartBlocked acquires one key with holder, and starts workers that all keep trying for that key.
+// The caller must not use holder for anything else. end stops the workers and releases the key.
 func (l Config) StartBlocked(ctx context.Context, holder peer.Locker, epoch time.Time) (c *Pool, end func(), err error) {
 	in, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
 	defer cancel()

@@ -1,7 +1,7 @@
-// Package peer adapts the benchmarked lock libraries, including quorumlock, to
-// a common interface. Each library runs as it would in an application: with its
-// own connections, no extra layers, and its defaults except as noted in
-// [Library.Setup].
+// Package peer adapts the benchmarked lock libraries, including quorumlock, to a common interface.
+// A [Library] is opened on a [Site], which names the nodes, to get a [Locker]. Each runs as it
+// would in an application: with its own connections, no extra layers, and its defaults except as
+// noted in [Library.Setup].
 package peer
 
 import (
@@ -13,17 +13,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// A Library describes a lock library and its configuration. Its JSON field names
-// are stable.
+// A Library describes a lock library and its configuration. Its JSON field names are stable.
 type Library struct {
 	Name   string `json:"name"`   // identifier used in flags and JSON
 	Title  string `json:"title"`  // display name
 	Module string `json:"module"` // Go module whose version is reported
 	Single bool   `json:"-"`      // whether the library uses only the first node
-	Renews bool   `json:"-"`      // whether leases implement RenewableLease and report renewals to Site.Trace
+	Renews bool   `json:"-"`      // whether leases implement RenewableLease and call Site.Trace
 	Setup  string `json:"setup"`  // relevant defaults and all non-default settings
 
-	Optional bool `json:"-"` // whether a comparison omits the library unless it is named
+	Optional bool `json:"-"` // whether a comparison omits the library unless -with names it
 
 	// Commands lists what an ACL must permit besides SET, GET, MGET, DEL, PTTL,
 	// PEXPIRE, EVAL and EVALSHA, in ACL notation. It omits the needs of Config.Fair.
@@ -32,17 +31,17 @@ type Library struct {
 	Does    []string `json:"promises"`         // guarantees that the library provides
 	DoesNot []string `json:"does_not_promise"` // notable guarantees that it lacks
 
-	pooled bool // whether each call occupies a connection of a go-redis pool
-	open   func(Site) (Locker, error)
+	pooled bool                       // whether each call occupies a connection of a go-redis pool
+	open   func(Site) (Locker, error) // creates a client; called by Open
 }
 
 // A Site specifies the nodes and settings with which to open a [Library].
 type Site struct {
 	URLs   []string      // one URL per node
 	Prefix string        // prepended to every key
-	Lead   time.Duration // how far a node's timers may run ahead
-	TTL    time.Duration // lock TTL; if zero, the default listed in Library.Setup. quorumlock's MaxTTL is raised to it if necessary
-	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
+	Lead   time.Duration // how far a node's timers may run ahead; added to quorumlock's drift allowance
+	TTL    time.Duration // lock TTL; if zero, as in Library.Setup. Raises quorumlock's MaxTTL if necessary
+	Fresh  bool          // sets Config.DurableNodes, so that new and restarted nodes vote at once
 	Trace  Trace         `json:"-"` // used only if Library.Renews is true
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
@@ -82,8 +81,7 @@ type Trier interface {
 	TryAcquire(ctx context.Context, key string) (Lease, error)
 }
 
-// RenewableLease is a [Lease] that, like redlock.Lease, reports its state and supports
-// automatic renewal.
+// A RenewableLease is a [Lease] that, like redlock.Lease, reports its state and can renew itself.
 type RenewableLease interface {
 	Lease
 	// Context returns a context that is canceled when the lease ends.
@@ -92,8 +90,7 @@ type RenewableLease interface {
 	Remaining() time.Duration
 	// Fence returns the fencing token, or zero if fencing is disabled.
 	Fence() fence.Token
-	// KeepAlive renews the lease in the background until it is released or
-	// lost.
+	// KeepAlive renews the lease in the background until it is released or lost.
 	KeepAlive()
 }
 
@@ -106,9 +103,8 @@ func (l Library) Open(s Site) (Locker, error) {
 	return l.open(s)
 }
 
-// Version returns the version of a module that this program depends on. It
-// returns "(devel)" for a workspace module and "unknown" if the build
-// information does not list the module.
+// Version returns the version of a module that this program depends on. It returns "(devel)" for a
+// workspace module and "unknown" if the build information does not list the module.
 func Version(module string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {
@@ -123,8 +119,7 @@ func Version(module string) string {
 // All lists the supported libraries, starting with quorumlock.
 var All = []Library{quorumlockLibrary, fencedLibrary, strictLibrary, fairLibrary, singleNodeLibrary, redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary, rueidisDefaultLibrary}
 
-// Named returns the entry of [All] with the given name and reports whether it
-// exists.
+// Named returns the entry of [All] with the given name and reports whether it exists.
 func Named(name string) (Library, bool) {
 	for _, l := range All {
 		if l.Name == name {

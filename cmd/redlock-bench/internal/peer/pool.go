@@ -28,6 +28,7 @@ func (l Library) NeedsLargerPool(urls []string, calls int) bool {
 	return l.pooled && calls > defaultPoolSize() && !slices.ContainsFunc(urls, limitsPool)
 }
 
+// defaultPoolSize returns the number of connections in go-redis's default pool.
 func defaultPoolSize() int { return 10 * runtime.GOMAXPROCS(0) }
 
 // limitsPool reports whether url sets a number of connections.
@@ -64,16 +65,15 @@ func (s Site) newClient(i int) (*redis.Client, error) {
 	return c, nil
 }
 
-// fillPool opens every connection of c's pool by reading key through it.
-// MinIdleConns would not do: it dials in the background, and leaves HELLO and
-// authentication to a connection's first command.
+// fillPool opens every connection of c's pool by reading key through it. MinIdleConns is not
+// enough: it dials in the background, and leaves HELLO and authentication to the first command.
 func fillPool(ctx context.Context, c *redis.Client, key string) error {
 	conns := make([]*redis.Conn, c.Options().PoolSize)
 	for i := range conns {
 		conns[i] = c.Conn()
 		defer conns[i].Close() // returns the connection to the pool
 	}
-	// The first handshake goes alone. It changes options that the Conns share without a lock.
+	// Run the first handshake alone, because it changes options that the Conns share without a lock.
 	batches := slices.AppendSeq([][]*redis.Conn{conns[:1]}, slices.Chunk(conns[1:], dialBatch))
 	for _, batch := range batches {
 		errs := make([]error, len(batch))

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// The library's defaults for several nodes. They are passed explicitly, so that the reported
+// quorumlock's defaults for several nodes. They are passed explicitly, so that the reported
 // settings are the ones in use.
 const (
 	quorumlockTTL         = 10 * time.Second
@@ -121,8 +121,7 @@ func Drift(lead time.Duration) clock.Drift { return clock.Drift{Slack: 2*time.Mi
 // quorumlockLocker adapts a [redlock.Locker] to [Locker] and [Trier].
 type quorumlockLocker struct{ *redlock.Locker }
 
-// Dial calls [redlock.Dial] and returns the result as a [Locker] that also
-// implements [Trier].
+// Dial calls [redlock.Dial] and returns the result as a [Locker] that also implements [Trier].
 func Dial(urls []string, c redlock.Config) (Locker, error) {
 	return Dialer(redisaddr.Certificates{})(urls, c)
 }

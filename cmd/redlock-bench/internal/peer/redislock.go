@@ -29,10 +29,11 @@ var redislockLibrary = Library{
 	open:     openRedislock,
 }
 
+// redislockLocker adapts a redislock client to [Locker].
 type redislockLocker struct {
 	*redislock.Client
-	redis   *redis.Client
-	prefix  string
+	redis   *redis.Client // the client under Client, kept for Close
+	prefix  string        // prepended to every key
 	ttl     time.Duration
 	options *redislock.Options
 }

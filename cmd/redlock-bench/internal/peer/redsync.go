@@ -31,11 +31,12 @@ var redsyncFailFastLibrary = Library{
 	open: func(s Site) (Locker, error) { return openRedsync(s, redsync.WithFailFast(true)) },
 }
 
+// redsyncLocker adapts redsync to [Locker].
 type redsyncLocker struct {
 	*redsync.Redsync
-	prefix  string
-	options []redsync.Option
-	clients []*goredis.Client
+	prefix  string            // prepended to every key
+	options []redsync.Option  // for each new mutex
+	clients []*goredis.Client // one per node, kept for Close
 }
 
 func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
@@ -55,8 +56,7 @@ func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
 	return l, nil
 }
 
-// Acquire waits for key until ctx is done, starting over whenever redsync
-// exhausts its attempts.
+// Acquire waits for key until ctx is done, starting over whenever redsync exhausts its attempts.
 func (l *redsyncLocker) Acquire(ctx context.Context, key string) (Lease, error) {
 	m := l.NewMutex(l.prefix+key, l.options...)
 	for {
@@ -78,6 +78,7 @@ func (l *redsyncLocker) Close(context.Context) error {
 	return errors.Join(errs...)
 }
 
+// redsyncMutex adapts a locked redsync.Mutex to [Lease].
 type redsyncMutex redsync.Mutex
 
 func (m *redsyncMutex) Release(ctx context.Context) error {

@@ -9,11 +9,10 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// rueidisTimeout is the value of rueidislock's TryNextAfter option, which
-// limits the wait for a reply. The default of 20ms is too short on a busy
-// machine: rueidislock releases a lock that is granted after the timeout, and
-// the waiting caller can then hang without being notified. The library's
-// documentation and author recommend raising the value.
+// rueidisTimeout is the value of rueidislock's TryNextAfter option, which limits the wait for a
+// reply. The default of 20ms is too short on a busy machine: rueidislock releases a lock that is
+// granted after the timeout, and the waiting caller can then hang without being notified. The
+// library's documentation and author recommend raising the value.
 const rueidisTimeout = time.Second
 
 // rueidisTuned holds the options that differ from rueidislock's defaults.
@@ -39,6 +38,7 @@ var rueidisDefaultLibrary = Library{
 	open: func(s Site) (Locker, error) { return openRueidis(s, rueidislock.LockerOption{}) },
 }
 
+// rueidisLocker adapts a rueidislock client to [Locker].
 type rueidisLocker struct{ rueidislock.Locker }
 
 func openRueidis(s Site, o rueidislock.LockerOption) (Locker, error) {

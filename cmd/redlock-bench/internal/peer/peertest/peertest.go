@@ -14,12 +14,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// FakeLocker is an in-process lock with injectable faults. The zero value is a correct
-// lock.
+// FakeLocker is an in-process lock with injectable faults. The zero value is a correct lock.
 type FakeLocker struct {
-	mu     sync.Mutex // guards held and leases
-	held   map[string]bool
-	leases int64 // number of leases granted
+	mu     sync.Mutex      // guards held and leases
+	held   map[string]bool // set of the keys that are held
+	leases int64           // number of leases granted
 
 	Broken     bool                                  // grant keys that are already held
 	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
@@ -29,17 +28,18 @@ type FakeLocker struct {
 	OnRelease  func(ctx context.Context, key string) // called on each release
 	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
-	n, waiting      atomic.Int64
-	remainingCalled atomic.Bool // set once a holder has called Remaining
+	n, waiting      atomic.Int64 // numbers of attempts so far, and of Acquire calls in progress
+	remainingCalled atomic.Bool  // set once a holder has called Remaining; enables OnBlocked
 }
 
+// A fakeLease is the peer.RenewableLease that a FakeLocker grants. Its KeepAlive does nothing.
 type fakeLease struct {
 	*FakeLocker
 	key   string
 	fence fence.Token
-	ctx   context.Context
-	stop  context.CancelFunc
-	ends  time.Time
+	ctx   context.Context    // done when the lease expires or is released
+	stop  context.CancelFunc // cancels ctx
+	ends  time.Time          // when the lease expires
 }
 
 // TryAcquire acquires key without waiting. It returns the error from
