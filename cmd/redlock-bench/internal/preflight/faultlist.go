@@ -6,14 +6,16 @@ import (
 	"strings"
 )
 
-// A faultList collects the faults of several nodes, and states each fault once.
+// A faultList collects the faults of several nodes, and groups the nodes that have the same one.
 type faultList []fault
 
+// A fault is one problem, and the nodes that have it.
 type fault struct {
-	err   error
-	nodes []string
+	err   error    // what is wrong
+	nodes []string // the names of the nodes that have this fault
 }
 
+// add records errs as faults of node. Errors with the same text are one fault.
 func (l *faultList) add(node string, errs []error) {
 	for _, err := range errs {
 		i := slices.IndexFunc(*l, func(f fault) bool { return f.err.Error() == err.Error() })

@@ -15,11 +15,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// Parts of the command that grants permissions.
+// Parts of the ACL SETUSER command that the advice prints.
 const (
 	setUser     = "ACL SETUSER"
-	keyRule     = "~" + cluster.KeyRoot + "*"
-	channelRule = "&" + keyname.ChannelPrefix + "*"
+	keyRule     = "~" + cluster.KeyRoot + "*"       // permits the benchmark's keys
+	channelRule = "&" + keyname.ChannelPrefix + "*" // permits the channels of Config.Fair
 )
 
 // neededCommands returns the commands that the benchmark sends to n, in ACL notation. It
@@ -56,7 +56,8 @@ func (p Plan) neededCommands(n node) []string {
 	return slices.Compact(slices.Sorted(slices.Values(append(commands, p.Commands...))))
 }
 
-// trialArgs returns a harmless call of a command that the audit does not try, or nil.
+// trialArgs returns a harmless call that tests whether an ACL permits command. It returns nil for
+// the commands that need no such test, such as those that the audit tries.
 func trialArgs(command, unusedKey string) []any {
 	switch command {
 	case "scan":
@@ -66,7 +67,7 @@ func trialArgs(command, unusedKey string) []any {
 	case "pexpireat":
 		return []any{command, unusedKey, 1}
 	case "mset", "msetnx":
-		// A server checks the ACL before it finds that the last value is missing.
+		// Omit the last value, so that nothing is written. A server checks the ACL before it notices that.
 		return []any{command, unusedKey, "", unusedKey}
 	case "client|tracking":
 		return []any{"client", "tracking", "off"}
@@ -76,8 +77,7 @@ func trialArgs(command, unusedKey string) []any {
 	return nil
 }
 
-// findDenied returns the needed commands that the ACL of n denies. The audit must have
-// reached n.
+// findDenied returns those of neededCommands that the ACL of n denies. The audit must have reached n.
 func (p Plan) findDenied(ctx context.Context, c *cluster.Cluster, n node) (denied []string) {
 	needed := p.neededCommands(n)
 	for _, command := range needed {
@@ -107,8 +107,8 @@ func deniesCommand(err error) bool {
 	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "permissions to run")
 }
 
-// canRelease reports whether the ACL of n lets the benchmark release a lock. The audit lets
-// a node vote without that.
+// canRelease reports whether the ACL of n lets the benchmark release a lock. The audit is not
+// enough for this, because it lets a node vote without those permissions.
 func (p Plan) canRelease(n node) bool {
 	needed := []string{"del", "evalsha"}
 	if !p.Comparison {
@@ -146,7 +146,8 @@ func (p Plan) missingRules(n node) (rules []string) {
 	for _, command := range n.denied {
 		rules = append(rules, "+"+command)
 	}
-	// A server checks the command before the channel. Since Redis 7, users start without channels.
+	// A server checks the command before the channel, so denied commands leave the channel untested.
+	// Assume that it is denied too, because since Redis 7, users start without channels.
 	untested := slices.Contains(n.denied, "publish") && slices.Contains(n.denied, "subscribe")
 	probablyDenied := untested && !strings.HasPrefix(f.RedisVersion, "6.")
 	if f.RefusedChannel || probablyDenied {
@@ -167,7 +168,7 @@ func (p Plan) allRules(n node) []string {
 	return rules
 }
 
-// grantAdvice tells how to add rules to the user of n.
+// grantAdvice returns instructions for adding the ACL rules to the user of n.
 func grantAdvice(n node, rules []string) string {
 	advice := "on each server, run:\n  " + grantCommand(n, rules)
 	f := n.audit.Facts
@@ -198,12 +199,12 @@ func grantCommand(n node, rules []string) string {
 	return strings.Join(words, " ")
 }
 
-// A login is how a node's URL tells clients to connect to its master.
+// A login holds the settings of a node's URL that affect which ACL rules its clients need.
 type login struct {
 	user       string
-	db         int
-	clientName string
-	cluster    bool
+	db         int    // if not 0, clients send SELECT
+	clientName string // if set, clients send CLIENT SETNAME
+	cluster    bool   // whether the URL names a whole Redis Cluster
 }
 
 // parseLogin returns the login of nodeURL, or the zero login if the URL is invalid.

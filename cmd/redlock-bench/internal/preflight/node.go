@@ -17,15 +17,15 @@ import (
 // A node holds what the check has learned about one node.
 type node struct {
 	cli.Node
-	state cluster.NodeState
-	audit redlock.NodeReport
+	state cluster.NodeState  // the result of the inspection
+	audit redlock.NodeReport // this node's part of the audit
 
-	exclusion string   // why waiting will not let the node vote, with the fix; or ""
+	exclusion string   // the finding that keeps the node from voting, unless that is a quarantine; or ""
 	risks     []string // the audit's other problems and warnings
-	denied    []string // the commands of the plan that the ACL denies
+	denied    []string // those of Plan.neededCommands that the ACL denies
 }
 
-// newNode returns node i of report.
+// newNode returns node i of report, with its findings sorted into exclusion and risks.
 func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i int) node {
 	n := node{Node: listed, state: state, audit: report.Nodes[i]}
 	for _, f := range report.Findings {
@@ -42,8 +42,9 @@ func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i
 	return n
 }
 
-// isCoveredByGrantAdvice reports whether f is about a permission that the benchmark's one list
-// of grants has. That list omits INFO and TIME if a node can vote without them.
+// isCoveredByGrantAdvice reports whether to drop f because it asks for an ACL rule, all of which
+// grantAdvice lists in one command. It keeps warnings about INFO and TIME, because that list omits
+// them if a node can vote without them.
 func isCoveredByGrantAdvice(f redlock.Finding) bool {
 	optional := f.Severity == redlock.Warning && (strings.HasSuffix(f.Text, " +info") || strings.HasSuffix(f.Text, " +time"))
 	return strings.Contains(f.Text, setUser) && !optional
@@ -57,8 +58,8 @@ func (n node) isExcluded() bool {
 
 var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: use the run command")
 
-// isAlwaysQuarantined reports whether n is quarantined for every new client. A comparison starts one
-// for each measurement.
+// isAlwaysQuarantined reports whether every measurement of a comparison would find n in quarantine.
+// Each starts a new client, and a new client quarantines a node that hides its uptime.
 func (p Plan) isAlwaysQuarantined(n node) bool {
 	return p.Comparison && n.audit.QuarantineCause == locknode.CauseNewVoter
 }
@@ -106,7 +107,7 @@ func (p Plan) explainRejection(n node) error {
 	return n.state.Err
 }
 
-// findWarnings returns the faults of a node that the benchmark can use.
+// findWarnings returns the faults of n that do not keep the benchmark from using it.
 func (p Plan) findWarnings(n node) (faults []error) {
 	if rules := p.missingRules(n); len(rules) > 0 {
 		faults = append(faults, fmt.Errorf("some calls may fail, because the user lacks permissions; %s", grantAdvice(n, rules)))

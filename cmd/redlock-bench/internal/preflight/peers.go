@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// auditOnce audits the nodes at urls. If only other libraries are compared, the databases of
-// one server count as separate nodes.
+// auditOnce audits the nodes at urls. If quorumlock is not among the compared libraries, different
+// databases of one server count as separate nodes.
 func (p Plan) auditOnce(ctx context.Context, nodes []redlock.Node, urls []string) (*redlock.Report, error) {
 	onlyPeers := p.Comparison && p.Config.BestEffort
 	if !onlyPeers {
@@ -26,7 +26,7 @@ func (p Plan) auditOnce(ctx context.Context, nodes []redlock.Node, urls []string
 		server := cmp.Or(report.Nodes[i].Run, nodes[i].String())
 		databases[fmt.Sprint(server, "/", parseLogin(listed.URL).db)] = true
 	}
-	if len(databases) < len(nodes) { // no library can count a database twice
+	if len(databases) < len(nodes) { // a database is listed twice, so let the full audit report it
 		return redlock.Audit(ctx, nodes, p.Config)
 	}
 	return report, nil

@@ -1,5 +1,8 @@
-// Package preflight checks the nodes before a benchmark, with the audit that the doctor
-// command uses. It decides whether to measure, to wait for a quarantine, or to stop.
+// Package preflight checks the nodes before a benchmark, with the audit that the doctor command
+// uses. It decides whether to measure, to wait for a quarantine, or to stop.
+//
+// A fault is a problem with a node's setup. It is an obstacle if the benchmark cannot use the node,
+// and a warning otherwise. To grant is to add rules to the ACL of a node's user.
 package preflight
 
 import (
@@ -22,23 +25,24 @@ type Plan struct {
 	Nodes  cli.NodeSet
 	Config redlock.Config // of the lockers under test
 
-	// Comparison is set for the compare command, which has no flags for a mode. A library
-	// that lacks a permission does not stop it, because the others can still be measured.
+	// Comparison is set for the compare command. Advice then points to the run command, because
+	// compare has no flags such as -strict. A permission that only some libraries need does not stop
+	// a comparison, because the others can still be measured.
 	Comparison bool
 
-	// Commands lists what other libraries or variants need, in ACL notation.
+	// Commands lists further commands that the compared libraries send, in ACL notation.
 	Commands []string
 }
 
 // A Result describes nodes on which a benchmark can run.
 type Result struct {
-	Nodes      []cluster.NodeState
-	Warnings   []string      // faults that leave a quorum
-	HasQuorum  bool          // a majority can vote now
-	Quarantine time.Duration // time until the last quarantine ends, in whole seconds
+	Nodes      []cluster.NodeState // the inspection of each node
+	Warnings   []string            // faults that do not prevent a quorum
+	HasQuorum  bool                // a majority can vote now
+	Quarantine time.Duration       // time until the last quarantine ends, in whole seconds
 
-	// ReleaseFault is set if no majority accepts all the commands of a release. It names them
-	// and the fix. A release may still work, because a loaded script needs no EVAL.
+	// ReleaseFault is set if no majority accepts all the commands of a release. It names those
+	// commands and the fix. A release may still work, because a loaded script needs no EVAL.
 	ReleaseFault error
 }
 
@@ -75,8 +79,8 @@ func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
 	return result, err
 }
 
-// findSetWarnings returns the warnings about the nodes as a whole. A missing quorum is not
-// among them: the benchmark waits for it, or stops.
+// findSetWarnings returns the audit's warnings about the set of nodes as a whole. A missing quorum
+// is not among them: the benchmark waits for it, or stops.
 func (p Plan) findSetWarnings(report *redlock.Report) (warnings []string) {
 	for _, f := range report.Findings {
 		if f.Node == "" && f.Severity == redlock.Warning {
@@ -86,10 +90,11 @@ func (p Plan) findSetWarnings(report *redlock.Report) (warnings []string) {
 	return warnings
 }
 
-// auditTries is how often a node that has answered before may miss the audit's short timeout.
+// auditTries is the largest number of audits. One may not be enough, because a node that passed its
+// inspection can miss the audit's short timeout.
 const auditTries = 3
 
-// audit audits the nodes of c, whose inspection has returned found.
+// audit audits the nodes of c, and tries again if it misses a node whose inspection in found succeeded.
 func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.NodeState) (*redlock.Report, error) {
 	for try := 1; ; try++ {
 		nodes, err := admin.ParseNodes(c.URLs, p.Nodes.Certificates)
@@ -133,7 +138,7 @@ func (p Plan) judge(nodes []node) (Result, error) {
 			voters++
 		}
 		r.Quarantine = max(r.Quarantine, time.Duration(math.Ceil(n.audit.QuarantinedS))*time.Second)
-		if p.Nodes.Kind == cli.KindRemote { // the user has not configured any others
+		if p.Nodes.Kind == cli.KindRemote { // warn only about nodes that the user configured
 			warnings.add(n.String(), p.findWarnings(n))
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// flagEdits holds pairs of texts that replace the library's settings with the commands' flags.
+// flagEdits holds pairs of old and new text for reword. They turn the audit's advice about Config
+// fields into advice about flags.
 var flagEdits = []string{
 	"set Config.BestEffort (-best-effort)", "pass -best-effort",
 	"set Config.AllowUnidentified (-allow-unidentified in the commands)", "pass -allow-unidentified",
@@ -22,21 +23,22 @@ var flagEdits = []string{
 	"unset Strict", "omit -strict",
 }
 
-// compareEdits follow flagEdits in the compare command, which has no flags for a mode.
+// compareEdits are applied after flagEdits for compare, which lacks -strict and -best-effort.
 var compareEdits = []string{
 	"pass -best-effort", "use run -best-effort",
 	"set -strict on all clients", "use run -strict",
 	"-strict", "run -strict",
 }
 
-// overlapAdvice matches advice that depends on Config.MaxTTL. With -strict, the benchmark
-// sets that to the TTL, which tolerates no overlap of two masters whatever their settings.
+// overlapAdvice matches the audit's advice on how long two masters may overlap in a failover, which
+// overlapFix replaces. The advice depends on Config.MaxTTL. With -strict, the benchmark sets that
+// to the TTL, which tolerates no overlap whatever the servers' settings.
 var overlapAdvice = regexp.MustCompile(`(raise Config\.MaxTTL to|make sure that the setting is at most) .*`)
 
 const overlapFix = "this run uses a short quarantine, so avoid a failover during it; " +
 	"to check your clients' settings, run doctor -strict"
 
-// reword adapts a finding of the audit to the user of a benchmark.
+// reword returns a finding of the audit as an error whose advice names this program's flags.
 func (p Plan) reword(finding string) error {
 	text := strings.NewReplacer(flagEdits...).Replace(finding)
 	if p.Comparison {
