@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// suggestBestEffort adds the alternative to an error that demands -allow-unidentified,
-// unless the user needs fencing tokens.
+// suggestBestEffort offers -best-effort as an alternative if err asks for -allow-unidentified. It
+// does not with -fenced, which -best-effort excludes.
 func (s settings) suggestBestEffort(err error) error {
 	if !errors.Is(err, cluster.ErrUnidentified) || s.fenced {
 		return err

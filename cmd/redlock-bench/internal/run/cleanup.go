@@ -15,12 +15,13 @@ import (
 // reconnectTime is how long the lockers get to reach the nodes that a drill has just healed.
 const reconnectTime = 2 * time.Second
 
-// cleanupTime returns how long a run's releases get to reach slow nodes. It is well below the
-// TTL, or a leaked lock would expire before the check.
+// cleanupTime returns how long a run waits for its last releases to reach slow nodes. It is well
+// below the TTL, because a leaked lock would otherwise expire before the check.
 func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTimeout) }
 
-// overdueAfter returns the remaining TTL below which a lock has leaked at the end of a drill. It
-// returns zero after a fault within the last TTL, which may have kept a release from a node.
+// overdueAfter returns awaitCleanup's overdue argument for a drill: the remaining TTL below which a
+// lock must have leaked. It returns zero, which disables that test, if there was no act, or if one
+// ended within the last TTL and so may have delayed a release.
 func (s settings) overdueAfter(faults []reportAct, lengthS float64) time.Duration {
 	if len(faults) == 0 || faults[len(faults)-1].DoneS > lengthS-s.ttl.Seconds() {
 		return 0
@@ -28,9 +29,9 @@ func (s settings) overdueAfter(faults []reportAct, lengthS float64) time.Duratio
 	return s.ttl / 4
 }
 
-// awaitCleanup waits until no node has a lock, limit has passed or ctx is done. Close
-// would leave a minority's keys to expire, and the check would report them. It stops early
-// if a lock's TTL is below overdue, because that lock could expire before the check.
+// awaitCleanup lets the last releases finish: it waits until no node has a lock, limit has passed or
+// ctx is done. Otherwise Close would leave a minority's keys to expire, and the check would report
+// them. It stops early if a lock's TTL is below overdue, so that the check still sees that leak.
 func (s settings) awaitCleanup(ctx context.Context, on testbed, limit, overdue time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -54,7 +55,7 @@ func (s settings) awaitCleanup(ctx context.Context, on testbed, limit, overdue t
 	}
 }
 
-// inspectAndTidy returns the state of the nodes, and deletes the keys that outlive their locks.
+// inspectAndTidy scans the nodes for leftover locks, and deletes auxiliary keys such as fence counters.
 func (on testbed) inspectAndTidy(ctx context.Context) []cluster.NodeState {
 	found := on.Inspect(ctx, on.prefix)
 	ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
@@ -63,9 +64,10 @@ func (on testbed) inspectAndTidy(ctx context.Context) []cluster.NodeState {
 	return found
 }
 
-// couldSeeLeak reports whether found would show the last lease of some phase, had it not been
-// released. That lease was on a majority, of which one node must have been scanned before the lease
-// expired, with no fault in between.
+// couldSeeLeak reports whether the final scan, found, was able to detect a leak: whether it would
+// show the last lease of some phase, had that not been released. That lease was on a majority, but
+// it is unknown on which. Every majority must therefore include a node that was scanned before the
+// lease expired, with no fault in between.
 func (rec *recording) couldSeeLeak(found []cluster.NodeState, faults []reportAct) bool {
 	return slices.ContainsFunc(rec.phases, func(p *phase) bool {
 		expiry := time.Now().Add(p.last.Until - p.Now())

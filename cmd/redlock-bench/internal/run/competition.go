@@ -11,22 +11,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
-// A locker queues its own goroutines, so a run's phases would pass even if the nodes granted
-// every request. The run therefore ends with a competition between separate lockers.
+// Settings of the competition between separate lockers that ends a run. A locker queues its own
+// goroutines, so the phases, which share one, would pass even if the nodes granted every request.
 const (
-	competitionTime    = time.Second // includes connecting
-	competitionLockers = 3
-	competitionWorkers = 12
-	competitionHold    = 5 * time.Millisecond
+	competitionTime    = time.Second          // includes connecting
+	competitionLockers = 3                    // the largest number of lockers
+	competitionWorkers = 12                   // the largest number of workers, for all lockers together
+	competitionHold    = 5 * time.Millisecond // the usual time for which a key is held
 )
 
 // reportCompetition holds the result of a competition. No other count includes its leases.
 type reportCompetition struct {
-	Clients     int `json:"clients"` // lockers that met another on a key; 0 if exclusion was not tested
-	Holds       int `json:"holds"`
-	Overlaps    int `json:"overlaps"`
-	FenceFaults int `json:"fence_faults"`
-	Left        int `json:"left"` // locks that a majority still had after Close
+	Clients     int `json:"clients"`      // lockers that contended for a key; 0 if exclusion was not tested
+	Holds       int `json:"holds"`        // number of leases granted
+	Overlaps    int `json:"overlaps"`     // times that a key had two holders at once
+	FenceFaults int `json:"fence_faults"` // duplicate or decreasing fencing tokens
+	Left        int `json:"left"`         // locks that a majority still had after Close
 
 	NotCleaned []string `json:"not_cleaned,omitempty"` // errors from deleting the keys
 }
@@ -39,7 +39,7 @@ func (s settings) competition(roundTrip time.Duration) load.Config {
 	}
 	keys := max(1, l.Workers/competitionLockers)
 
-	// If attempts are rare or slow, clients meet only if a hold outlasts the next attempt.
+	// If attempts are rare or slow, lockers contend only if a hold lasts until the next attempt.
 	if s.rate > 0 {
 		l.Rate = max(s.rate, 2)
 		l.Hold = max(l.Hold, 2*time.Second/time.Duration(l.Rate))
@@ -55,9 +55,9 @@ func (s settings) competition(roundTrip time.Duration) load.Config {
 	return l
 }
 
-// compete runs the competition on new lockers, deletes its keys, and adds the result to r. found is
-// the state of the nodes. Only a violation fails the check: the lockers may be unable to connect, or
-// find the nodes in quarantine. The error is from opening or closing them.
+// compete runs the competition on new lockers, deletes its keys, and adds the result to r. found is the
+// latest inspection of the nodes. Failed acquires do not fail the check, because new lockers may be
+// unable to connect, or find the nodes in quarantine. The error is from opening or closing them.
 func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeState, r *report) error {
 	var roundTrip time.Duration
 	if release := r.Phases[len(r.Phases)-1].Took["release"]; release != nil {
@@ -87,9 +87,9 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 		r.Competition.NotCleaned = append(r.Competition.NotCleaned, err.Error())
 	}
 	if err != nil {
-		return err // Close has admitted that keys may be left
+		return err // after a failed Close, leftover keys do not prove a leak
 	}
-	// Close need not wait for a minority, so only a majority shows a leak.
+	// Close need not wait for a minority, so only a lock that is left on a majority is a leak.
 	r.Competition.Left = len(held)
 	for _, key := range held {
 		r.Check.addViolation("key %q was left on a majority of the nodes by competing clients", key)
@@ -97,8 +97,8 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	return nil
 }
 
-// countCompetingLockers returns the number of lockers that met another: one got its answer while the other
-// held the key. Only then can a wrong grant appear in the history.
+// countCompetingLockers returns the number of lockers that contended for a key: one's acquire
+// returned while another held that key. Only then can a wrong grant appear in the history.
 func countCompetingLockers(pool *load.Pool) int {
 	lockerOf := func(h history.Hold) int { return (h.Holder - pool.FirstID) % len(pool.Lockers) }
 	holds := pool.History().Holds

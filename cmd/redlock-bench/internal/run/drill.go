@@ -63,7 +63,7 @@ func parseDrill(args []string) (settings, error) {
 		cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
 }
 
-// timedFault matches an entry of a schedule, but not a URL.
+// timedFault matches an entry of a fault schedule, such as kill:2@3s, but not a URL.
 var timedFault = regexp.MustCompile(`^[^/]+@\d`)
 
 // buildPlan parses and validates s.schedule and stores the result in s.plan.
@@ -102,12 +102,12 @@ func (s *settings) buildPlan() (err error) {
 	return errors.New("schedule has no faults: add one, such as kill:2@3s")
 }
 
-// maxExtraLength limits how much longer the load runs because the schedule is late.
+// maxExtraLength limits how much a drill's load is prolonged when its last act finishes late.
 const maxExtraLength = time.Minute
 
-// lengthAt returns the length of the load, given the acts that have finished by now.
-// Without -d, the time for recovery counts from the end of the last planned act, so
-// the result grows with now until that act has finished.
+// lengthAt returns how long the load is to run, given the acts that have finished by now. Without
+// -d, it adds the delay of the last planned act to s.length, to keep the full time for recovery.
+// The result therefore grows with now until that act has finished.
 func (s settings) lengthAt(now time.Duration, acts []nodes.Played) time.Duration {
 	if s.lengthGiven {
 		return s.length
@@ -121,7 +121,7 @@ func (s settings) lengthAt(now time.Duration, acts []nodes.Played) time.Duration
 	return s.length + min(late, maxExtraLength)
 }
 
-// quarantine returns how long a restarted node is excluded from the quorum.
+// quarantine returns quarantinePeriod, or zero if -durable or -best-effort lets a restarted node vote.
 func (s settings) quarantine() time.Duration {
 	if s.durable || s.bestEffort {
 		return 0
@@ -129,10 +129,9 @@ func (s settings) quarantine() time.Duration {
 	return s.quarantinePeriod()
 }
 
-// quarantinePeriod returns how long a node that may have lost locks is excluded from
-// the quorum. As in the library, the period is long enough for any such lock to expire.
-// It is a whole number of seconds, the unit in which nodes report uptime. With fencing
-// tokens, it is at least 5s.
+// quarantinePeriod returns how long a node that may have lost locks is excluded from the quorum. As
+// in the library, that is long enough for any such lock to expire. It is a whole number of seconds,
+// the unit in which nodes report uptime. With fencing tokens, it is at least 5s.
 func (s settings) quarantinePeriod() time.Duration { return s.quarantineFor(s.ttl) }
 
 // quarantineFor is like quarantinePeriod, for any value of Config.MaxTTL.
@@ -145,8 +144,7 @@ func (s settings) quarantineFor(maxTTL time.Duration) time.Duration {
 	return need
 }
 
-// DrillCommand implements the drill command, which checks the lock under load while
-// injecting faults.
+// DrillCommand implements the drill command, which checks the lock under load while injecting faults.
 func DrillCommand(args []string, c cli.Console) (int, error) {
 	s, err := parseDrill(args)
 	s.warnings.Print(c)
@@ -156,8 +154,7 @@ func DrillCommand(args []string, c cli.Console) (int, error) {
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newDrill(s, text).run(ctx) }, report.status), nil
 }
 
-// newDrill returns a session for the drill command that prints its report to
-// text.
+// newDrill returns a session for the drill command that prints its report to text.
 func newDrill(s settings, text io.Writer) session {
 	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, rec *recording, r *report) error {
 		return s.runDrill(ctx, on, rec, r, text)
@@ -167,8 +164,7 @@ func newDrill(s settings, text io.Writer) session {
 const (
 	// keptTTLs is how long a renewed lease is held, as a multiple of the TTL.
 	keptTTLs = 3
-	// warmUpTimeout limits the wait for the first locks after the initial
-	// quarantine.
+	// warmUpTimeout limits the wait for the first locks after the initial quarantine.
 	warmUpTimeout = 20 * time.Second
 )
 

@@ -17,32 +17,32 @@ import (
 // settings holds the parsed flags of a run or drill.
 type settings struct {
 	nodes   cli.NodeSet
-	workers int
-	length  time.Duration
+	workers int           // -c
+	length  time.Duration // -d: the duration of each phase of a run, or of a drill's load
 	ttl     time.Duration
-	keys    int // number of shared keys
-	hold    time.Duration
+	keys    int             // number of shared keys
+	hold    time.Duration   // how long a shared key, or in a drill also a worker's own key, is held
 	rtt     []time.Duration // added round-trip delays, assigned to nodes in rotation
 	rate    int             // cycles per second on distinct keys; 0 means unlimited
-	seed    uint64
-	fenced  bool
-	strict  bool
-	fair    bool
-	durable bool   // nodes keep every key across a restart
-	json    string // a file name, "-" for stdout, "" for none
+	seed    uint64          // for choosing keys and the nodes to fault
+	fenced  bool            // sets Config.Fenced
+	strict  bool            // sets Config.Strict
+	fair    bool            // sets Config.Fair
+	durable bool            // nodes keep every key across a restart
+	json    string          // where to write the JSON report: a file name, "-" for stdout, "" for none
 
-	bestEffort bool
-	warnings   cli.Warnings
+	bestEffort bool         // sets Config.BestEffort
+	warnings   cli.Warnings // from parsing the flags
 
 	// Flags of the run command.
-	cycles  int    // per phase; if 0, each phase runs for length
+	cycles  int    // -n: cycles per phase; if 0, each phase runs for length
 	busy    int    // number of goroutines that keep trying a held key
-	history string // a file name, "" for none
+	history string // file for the events of all leases; "" for none
 
-	allowUnidentified bool
+	allowUnidentified bool // sets Config.AllowUnidentified
 
 	// Flags of the drill command.
-	lockers     int
+	lockers     int           // number of lockers that the workers share; 1 in a run
 	nodeTimeout time.Duration // 0 means the library's default
 	schedule    string        // value of -fault, or the expanded preset
 	plan        []nodes.Act   // parsed schedule with target nodes chosen
@@ -82,6 +82,7 @@ func (s settings) checkBestEffort() error {
 // maxRTT is the largest delay that -rtt accepts.
 const maxRTT = 10 * time.Second
 
+// parseRTT sets s.rtt from a comma-separated list of durations.
 func (s *settings) parseRTT(text string) error {
 	s.rtt = nil
 	for _, word := range strings.Split(text, ",") {

@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// flushes reports whether the plan has a flush.
+// flushes reports whether the drill's plan runs FLUSHALL on any node.
 func (s settings) flushes() bool {
 	return slices.ContainsFunc(s.plan, func(a nodes.Act) bool { return a.Fault == nodes.Flush })
 }

@@ -10,9 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// parseRunNodes parses the values of a run's -nodes flag, of which there must be at least
-// one. Like embedded:N and spawn:N, compose overrides earlier values and is ignored if
-// another value follows.
+// parseRunNodes parses the values of a run's -nodes flag, of which there must be at least one. Like
+// embedded:N and spawn:N, compose overrides earlier values and is ignored if another follows.
 func parseRunNodes(values []string) (cli.NodeSet, error) {
 	if last := values[len(values)-1]; isCompose(last) {
 		return parseCompose(last)

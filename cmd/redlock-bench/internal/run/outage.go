@@ -2,18 +2,17 @@ package run
 
 import "time"
 
-// outageGrace is how long a run with -n waits for a grant, beyond the TTL of the locks that
-// may block it.
+// outageGrace is how long a run with -n waits for a grant, beyond the TTL of any blocking lock.
 const outageGrace = 20 * time.Second
 
 // An outageWatch limits how long a run with -n continues without a grant. Each remaining
 // cycle could otherwise take a whole TTL to fail.
 type outageWatch struct {
-	limit      time.Duration
-	quarantine time.Duration // extends limit once per outage, so that restarts cannot prolong it forever
+	limit      time.Duration // how long the run may go without a grant
+	quarantine time.Duration // added to limit once per outage, so that restarts cannot prolong it forever
 
 	outage      time.Duration // time since the last grant
-	quarantined bool          // a node was quarantined during that time
+	quarantined bool          // whether a node was quarantined since the last grant
 }
 
 // newOutageWatch returns the watch for a run with -n, and nil for any other.
@@ -24,7 +23,7 @@ func (s settings) newOutageWatch() *outageWatch {
 	return &outageWatch{limit: s.ttl + outageGrace, quarantine: s.quarantineFor(s.maxTTL())}
 }
 
-// observe records an interval of the timeline.
+// observe adds an interval of the timeline to the outage, or ends the outage if it had grants.
 func (w *outageWatch) observe(length time.Duration, grants int64, quarantined bool) {
 	if w.expired() {
 		return // the load has already been stopped
@@ -37,7 +36,7 @@ func (w *outageWatch) observe(length time.Duration, grants int64, quarantined bo
 	w.quarantined = w.quarantined || quarantined
 }
 
-// expired reports whether the run should end.
+// expired reports whether the outage has lasted so long that the run should end.
 func (w *outageWatch) expired() bool {
 	if w.quarantined {
 		return w.outage >= w.limit+w.quarantine

@@ -14,34 +14,33 @@ import (
 
 // reportAct describes one executed step of the fault schedule.
 type reportAct struct {
-	Kind   string   `json:"kind"`
-	Nodes  []string `json:"nodes"` // n1 is the first
-	LagMS  float64  `json:"lag_ms,omitempty"`
-	BeganS float64  `json:"began_s"` // since the load began
-	DoneS  float64  `json:"done_s"`
-	Proof  string   `json:"proof,omitempty"` // evidence that the fault took effect
-	Error  string   `json:"error,omitempty"` // injection or verification error
+	Kind   string   `json:"kind"`             // a nodes.Fault, such as "kill" or "heal"
+	Nodes  []string `json:"nodes"`            // the targets; n1 is the first node
+	LagMS  float64  `json:"lag_ms,omitempty"` // the reply delay of a lag fault
+	BeganS float64  `json:"began_s"`          // when injection began, since the load began
+	DoneS  float64  `json:"done_s"`           // when the fault was in place, or the nodes replied again
+	Proof  string   `json:"proof,omitempty"`  // evidence that the fault took effect
+	Error  string   `json:"error,omitempty"`  // injection or verification error
 }
 
 // outcomes describes how a drill's faults affected availability and latency.
 // These values depend on the machine, so they do not affect the verdict.
 type outcomes struct {
-	Grants          int            `json:"grants"`
-	LongestGapS     float64        `json:"longest_gap_s"` // longest time without a grant
-	LongestGapFromS float64        `json:"longest_gap_from_s"`
-	Calm            acquireLatency `json:"calm"`              // while all nodes were healthy
-	Minority        acquireLatency `json:"minority"`          // while a minority was faulted or quarantined
-	Recoveries      []recovery     `json:"recoveries"`        // one per majority outage
-	AimBeyondMS     float64        `json:"aim_beyond_ms"`     // target for Minority.LongestMS
-	AimFirstGrantS  float64        `json:"aim_first_grant_s"` // target for each recovery's FirstGrantS
+	Grants          int            `json:"grants"`             // number of leases granted
+	LongestGapS     float64        `json:"longest_gap_s"`      // longest time without a grant
+	LongestGapFromS float64        `json:"longest_gap_from_s"` // start of the longest time without a grant
+	Calm            acquireLatency `json:"calm"`               // slowest acquire while all nodes were healthy
+	Minority        acquireLatency `json:"minority"`           // slowest while a minority was faulted or quarantined
+	Recoveries      []recovery     `json:"recoveries"`         // one per majority outage
+	AimBeyondMS     float64        `json:"aim_beyond_ms"`      // target for Minority.LongestMS
+	AimFirstGrantS  float64        `json:"aim_first_grant_s"`  // target for each recovery's FirstGrantS
 }
 
-// acquireLatency describes the slowest of a set of acquires, excluding time
-// spent waiting for another holder.
+// acquireLatency describes the slowest of a set of acquires, excluding any wait for another holder.
 type acquireLatency struct {
-	Grants    int     `json:"grants"`
-	LongestMS float64 `json:"longest_ms"`
-	AtS       float64 `json:"at_s"` // when the slowest acquire returned
+	Grants    int     `json:"grants"`     // number of acquires in the set
+	LongestMS float64 `json:"longest_ms"` // latency of the slowest
+	AtS       float64 `json:"at_s"`       // when the slowest acquire returned
 }
 
 func (b acquireLatency) String() string {
@@ -51,11 +50,10 @@ func (b acquireLatency) String() string {
 	return fmt.Sprintf("%s (n=%d), at %s", cli.FormatMicros(b.LongestMS*1000), b.Grants, seconds(b.AtS))
 }
 
-// A recovery describes an outage of a majority of the nodes, which lasted from
-// SilentS to BackS.
+// A recovery describes an outage of a majority of the nodes, and how soon locking resumed.
 type recovery struct {
-	SilentS     float64  `json:"silent_s"`
-	BackS       float64  `json:"back_s"`
+	SilentS     float64  `json:"silent_s"`      // when the majority stopped replying, since the load began
+	BackS       float64  `json:"back_s"`        // when a majority replied again
 	FirstGrantS *float64 `json:"first_grant_s"` // time from BackS to the next grant; nil if there was none
 }
 
@@ -126,7 +124,7 @@ func recoveryAdvice(out history.Outages, length, end time.Duration) string {
 // recovery times.
 func measureOutcomes(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
 	o := &outcomes{Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
-	grants := journal.NewGrants(nil) // too small and short-lived for a warning
+	grants := journal.NewGrants(nil) // no warning: this spool is small and short-lived
 	defer grants.Close()
 	for h, took := range holds.Waits() {
 		o.Grants++

@@ -12,19 +12,21 @@ import (
 // A quarantineFeed passes the quarantine events of all lockers to the timeline without
 // blocking the lockers.
 type quarantineFeed struct {
-	names []string      // the lockers' names for the nodes
-	ready chan struct{} // signals that events may not be empty
+	names []string      // the nodes' names in events, in the order of the nodes
+	ready chan struct{} // signaled after each new event
 
-	mu     sync.Mutex // guards events
-	events []quarantineEvent
+	mu     sync.Mutex        // guards events
+	events []quarantineEvent // not yet returned by take
 }
 
+// A quarantineEvent is one locker's report that a node is quarantined.
 type quarantineEvent struct {
 	redlock.QuarantineEvent
-	locker int
-	at     time.Time
+	locker int       // index of the locker that reported it
+	at     time.Time // when it was reported
 }
 
+// newQuarantineFeed returns an empty feed for the nodes at urls.
 func newQuarantineFeed(urls []string) (*quarantineFeed, error) {
 	nodes, err := redlock.ParseNodes(urls...)
 	f := &quarantineFeed{ready: make(chan struct{}, 1)}
@@ -34,7 +36,7 @@ func newQuarantineFeed(urls []string) (*quarantineFeed, error) {
 	return f, err
 }
 
-// trace returns the hooks for the locker with the given index.
+// trace returns hooks that add the quarantine events of the locker with the given index to f.
 func (f *quarantineFeed) trace(locker int) *redlock.Trace {
 	return &redlock.Trace{Quarantined: func(e redlock.QuarantineEvent) {
 		f.mu.Lock()
@@ -55,15 +57,14 @@ func (f *quarantineFeed) take() (events []quarantineEvent) {
 	return events
 }
 
-// reportQuarantine describes one quarantine of a node. Times count from the start of
-// the load.
+// reportQuarantine describes one quarantine of a node. Times count from the start of the load.
 type reportQuarantine struct {
 	Node   string                  `json:"node"` // n1 is the first
 	Cause  redlock.QuarantineCause `json:"cause"`
 	BeganS float64                 `json:"began_s"` // when the first locker noticed it; 0 if before the load
 	UntilS float64                 `json:"until_s"` // when it ends for the last locker
 
-	lockers []int // those that have reported it
+	lockers []int // indexes of the lockers that have reported this quarantine
 }
 
 // recordQuarantines records and prints the pending quarantines. Every locker reports

@@ -15,8 +15,8 @@ import (
 
 // A recording holds the history of a session, mostly in temporary files.
 type recording struct {
-	holds  *journal.Journal
-	store  *journal.Store // used only by a drill with -fenced
+	holds  *journal.Journal // the leases of all phases
+	store  *journal.Store   // the fenced store that holders write to; only in a drill with -fenced
 	phases []*phase
 	warn   func(error) // reports the first failure to write a temporary file
 }
@@ -30,8 +30,8 @@ func newRecording(text io.Writer) *recording {
 	return &recording{holds: journal.New(warn), store: journal.NewStore(), warn: warn}
 }
 
-// checkTempDir returns an error if the session is long and the temporary directory is
-// unusable. A short session may not need the directory, and warns soon enough if it does.
+// checkTempDir returns an error if the session is long and the temporary directory is unusable, so
+// that the user is warned early. A short session may not need it, and otherwise soon finds out.
 func (s settings) checkTempDir() error {
 	if s.length < 30*time.Second && s.cycles < 100_000 {
 		return nil
@@ -72,10 +72,10 @@ func (rec *recording) close() {
 // A phase is a workload and the results collected from it so far.
 type phase struct {
 	*load.Pool
-	summary load.Summary
-	grants  journal.Grants
-	holds   *journal.Journal // shared by all phases
-	last    load.Cycle       // of the lease whose validity ends last
+	summary load.Summary     // counts and latencies of the collected cycles
+	grants  journal.Grants   // when each lease was acquired
+	holds   *journal.Journal // the recording's journal, shared by all phases
+	last    load.Cycle       // the collected cycle whose lease expires last
 }
 
 // collect moves the cycles that ended before the given time from the pool to the results,

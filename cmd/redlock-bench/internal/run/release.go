@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// checkRelease tries a release if the check of the nodes expects it to fail. If the nodes
-// reject it, no cycle could complete, so it closes the lockers and returns an error.
+// checkRelease tries a release if the preflight check found that the nodes deny its commands. If
+// they reject it, no cycle could complete, so it closes the lockers and returns an error.
 func (on *testbed) checkRelease(ctx context.Context) error {
 	if on.checked.ReleaseFault == nil {
 		return nil
@@ -33,8 +33,9 @@ func (on *testbed) checkRelease(ctx context.Context) error {
 	return fmt.Errorf("too few nodes can release a lock\n%w", on.checked.ReleaseFault)
 }
 
-// rejectsRelease reports whether a release by l fails with an error reply. A node that the
-// acquire has not yet reached counts as released, so it holds the lock longer on each try.
+// rejectsRelease reports whether a release by l fails with an error reply. It tries several times,
+// and holds the lock longer each time: a node that the acquire has not yet reached counts as
+// released, which can hide the error.
 func rejectsRelease(ctx context.Context, l peer.Locker) bool {
 	for hold := time.Millisecond; hold < 300*time.Millisecond; hold *= 2 {
 		lease, err := l.Acquire(ctx, fmt.Sprint("warm-up:", hold))
@@ -50,4 +51,5 @@ func rejectsRelease(ctx context.Context, l peer.Locker) bool {
 	return false
 }
 
+// isErrorReply reports whether v's node replied with an error, rather than failing to reply.
 func isErrorReply(v redlock.Vote) bool { return errors.As(v.Err, new(redis.Error)) }

@@ -22,8 +22,8 @@ type report struct {
 	output.Heading
 	Settings    reportSettings     `json:"settings"`
 	Nodes       []reportNode       `json:"nodes"`
-	Faults      []reportAct        `json:"faults,omitempty"` // drill only, in injection order
-	Timeline    []interval         `json:"timeline,omitempty"`
+	Faults      []reportAct        `json:"faults,omitempty"`      // the acts of a drill, in order
+	Timeline    []interval         `json:"timeline,omitempty"`    // one entry for about each second of load
 	Quarantines []reportQuarantine `json:"quarantines,omitempty"` // in the order noticed
 	Phases      []reportPhase      `json:"phases"`
 	Busy        *reportBusy        `json:"busy,omitempty"`        // only with -busy
@@ -35,27 +35,27 @@ type report struct {
 
 // reportSettings holds the flag values and the settings derived from them.
 type reportSettings struct {
-	Nodes         string    `json:"nodes"` // embedded, spawn, remote or compose
-	Schedule      string    `json:"schedule,omitempty"`
+	Nodes         string    `json:"nodes"`              // embedded, spawn, remote or compose
+	Schedule      string    `json:"schedule,omitempty"` // a drill's faults, in the syntax of -fault
 	Workers       int       `json:"workers"`
 	Lockers       int       `json:"lockers"`
-	PhaseS        float64   `json:"phase_s,omitempty"`  // run only; omitted with -n
-	LengthS       float64   `json:"length_s,omitempty"` // drill only; includes the overtime once the load has ended
-	LengthGiven   bool      `json:"-"`
-	Cycles        int       `json:"cycles,omitempty"`
+	PhaseS        float64   `json:"phase_s,omitempty"`  // duration of each phase; run only; omitted with -n
+	LengthS       float64   `json:"length_s,omitempty"` // drill only; after the load, includes any prolongation
+	LengthGiven   bool      `json:"-"`                  // whether -d fixed a drill's length
+	Cycles        int       `json:"cycles,omitempty"`   // per phase, with -n
 	TTLMS         float64   `json:"ttl_ms"`
 	QuarantineS   float64   `json:"quarantine_s"`              // quarantine period after a node restarts
 	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // omitted for the library's default
-	Keys          int       `json:"keys"`
-	HoldMS        float64   `json:"hold_ms"`
+	Keys          int       `json:"keys"`                      // number of shared keys
+	HoldMS        float64   `json:"hold_ms"`                   // how long a key is held
 	Seed          uint64    `json:"seed"`
 	Fenced        bool      `json:"fenced"`
 	Strict        bool      `json:"strict"`
 	Fair          bool      `json:"fair"`
-	Durable       bool      `json:"durable"` // nodes are assumed not to lose data
-	Proxied       bool      `json:"proxied"` // connections go through in-process proxies
-	RTTMS         []float64 `json:"rtt_ms,omitempty"`
-	Rate          int       `json:"rate,omitempty"`
+	Durable       bool      `json:"durable"`          // nodes are assumed not to lose data
+	Proxied       bool      `json:"proxied"`          // connections go through in-process proxies
+	RTTMS         []float64 `json:"rtt_ms,omitempty"` // round-trip delays added to the nodes in rotation
+	Rate          int       `json:"rate,omitempty"`   // cycles scheduled per second, with -rate
 
 	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 	BestEffort        bool `json:"best_effort,omitempty"`
@@ -63,23 +63,23 @@ type reportSettings struct {
 
 // reportNode describes a node at the start of the session.
 type reportNode struct {
-	Name   string `json:"name"` // n1 is the first
-	URL    string `json:"url"`  // password redacted
-	Server string `json:"server,omitempty"`
-	Error  string `json:"error,omitempty"`
+	Name   string `json:"name"`             // n1 is the first
+	URL    string `json:"url"`              // password redacted
+	Server string `json:"server,omitempty"` // version, such as "redis 7.0.15"
+	Error  string `json:"error,omitempty"`  // why the node could not be inspected
 }
 
 // reportPhase holds the results of one workload.
 type reportPhase struct {
-	Name     string                   `json:"name"` // distinct, contended or kept
-	Seconds  float64                  `json:"seconds"`
-	OK       int64                    `json:"ok"` // cycles that succeeded
-	Rate     float64                  `json:"cycles_per_s"`
-	Due      int64                    `json:"due,omitempty"` // cycles scheduled by -rate
-	Failed   map[string]int64         `json:"failed"`        // has an entry for each of load.FailureNames
-	CutShort int64                    `json:"cut_short"`
-	Took     map[string]*load.Latency `json:"latency"` // successful cycles only, keyed by step
-	Errors   map[string]string        `json:"first_errors,omitempty"`
+	Name     string                   `json:"name"`                   // distinct, contended or kept
+	Seconds  float64                  `json:"seconds"`                // duration of the phase
+	OK       int64                    `json:"ok"`                     // cycles that succeeded
+	Rate     float64                  `json:"cycles_per_s"`           // OK divided by Seconds
+	Due      int64                    `json:"due,omitempty"`          // cycles scheduled by -rate
+	Failed   map[string]int64         `json:"failed"`                 // failed cycles, for each of load.FailureNames
+	CutShort int64                    `json:"cut_short"`              // cycles interrupted by the end of the phase
+	Took     map[string]*load.Latency `json:"latency"`                // of successful cycles, keyed by cycleSteps
+	Errors   map[string]string        `json:"first_errors,omitempty"` // first error of each kind of failure
 
 	FailedTook      map[string]*load.Latency `json:"failed_latency"`               // failed calls, keyed by step; nil for a step without failures
 	LongestGapS     float64                  `json:"longest_gap_s,omitempty"`      // longest time without a grant; omitted for renewed leases
@@ -91,8 +91,7 @@ type reportPhase struct {
 // cycleSteps names the timed parts of a cycle in text and JSON reports.
 var cycleSteps = []string{"acquire", "hold", "release", "cycle"}
 
-// Latencies returns the latency percentiles as a text table, or "" if no cycle
-// succeeded or failed.
+// Latencies returns the latency percentiles as a text table, or "" if no cycle succeeded or failed.
 func (p reportPhase) Latencies() string {
 	t := output.Table{Head: []string{"", "p50", "p99", "p99.9", "max"}, TextColumns: 1}
 	addRow := func(name string, l *load.Latency) {
@@ -114,21 +113,21 @@ func (p reportPhase) Latencies() string {
 
 // reportCheck holds the result of the correctness check.
 type reportCheck struct {
-	Clean       bool     `json:"clean"`
-	Holds       int      `json:"holds"`
-	Keys        int      `json:"keys"`
-	Fenced      int      `json:"fenced"`             // holds whose fencing token was checked
-	Appended    int      `json:"appended,omitempty"` // writes accepted by a drill's fenced store
-	Overlaps    int      `json:"overlaps"`
+	Clean       bool     `json:"clean"`                  // whether the check passed
+	Holds       int      `json:"holds"`                  // number of leases checked
+	Keys        int      `json:"keys"`                   // number of distinct keys among them
+	Fenced      int      `json:"fenced"`                 // holds whose fencing token was checked
+	Appended    int      `json:"appended,omitempty"`     // writes accepted by a drill's fenced store
+	Overlaps    int      `json:"overlaps"`               // times that a key had two holders at once
 	FenceFaults int      `json:"fence_faults"`           // duplicate, decreasing or missing fencing tokens
 	StoreFaults int      `json:"store_faults,omitempty"` // lost, duplicated or reordered writes
-	Left        int      `json:"left"`
+	Left        int      `json:"left"`                   // lock keys left on the nodes
 	Asked       int      `json:"nodes_asked"`            // nodes scanned for leftover keys
 	NotAsked    []string `json:"not_asked,omitempty"`    // nodes that could not be scanned, with the error
 	Faults      []string `json:"faults,omitempty"`       // descriptions of violations; a long list is truncated
 	Close       string   `json:"close,omitempty"`        // error from closing the lockers
 	MarkersLeft []string `json:"markers_left,omitempty"` // errors from deleting the marker keys of -strict
-	Advice      string   `json:"advice,omitempty"`
+	Advice      string   `json:"advice,omitempty"`       // notes that explain the result, one per line
 
 	LeaksUntested bool `json:"leaks_untested,omitempty"` // a leaked lock could have vanished before the scan
 }
@@ -205,11 +204,10 @@ func summarizePhase(c *phase, began, end time.Duration) (reportPhase, error) {
 	return r, c.err()
 }
 
-// judge combines the verdict on the history with the final state of the nodes, and
-// stores the result in r.Check. Violations already in r.Check also fail the
-// check. With -fenced, every lease must have a fencing token. An unreachable
-// minority is listed but does not fail the check, because the lock is designed
-// to tolerate it.
+// judge combines the verdict on the history with the final state of the nodes, and stores the
+// result in r.Check. Violations already in r.Check also fail the check. With -fenced, every lease
+// must have a fencing token. An unreachable minority is listed but does not fail the check, because
+// the lock is designed to tolerate it.
 func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing error) {
 	keys, notAsked := cluster.Leftovers(found)
 	v.Left = keys
@@ -242,7 +240,7 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 	r.Check.Advice = strings.TrimSpace(r.Check.Advice + "\n" + earlier)
 }
 
-// addViolation records a violation.
+// addViolation records a violation, which fails the check.
 func (c *reportCheck) addViolation(format string, args ...any) {
 	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
 }

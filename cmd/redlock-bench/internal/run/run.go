@@ -1,5 +1,12 @@
-// Package run implements the run and drill commands. Both put load on the lock and
-// check the recorded history; a drill also injects faults into the nodes.
+// Package run implements the run and drill commands. Both put load on the lock and check the
+// recorded history; a drill also injects faults into the nodes.
+//
+// A session is one run or drill, and its testbed is its nodes and lockers. A phase is one workload:
+// workers that repeat a cycle of acquire, hold and release. A run executes its phases in turn, and
+// ends with a competition, in which separate lockers contend for keys. A drill executes its phases
+// together while it plays a plan of acts, each of which injects or heals a fault. A grant is a
+// successful acquire, and a hold is its record in the history. The final check looks for overlaps
+// (two holders of a key at once), bad fencing tokens, and leaks (locks left on the nodes).
 package run
 
 import (
@@ -29,7 +36,7 @@ func parseRun(args []string) (settings, error) {
 	parsed, err := cli.ParseFlags(fs, args)
 	switch parsed.Stray {
 	case "drill", "compare", "doctor", "init", "locks", "free", "version", "help":
-		return s, cli.ArgError{Arg: parsed.Stray} // run is the default command, and its load was not asked for
+		return s, cli.ArgError{Arg: parsed.Stray} // a misplaced command name must not start the default run
 	}
 	s.warnings = parsed.Warnings
 	if err != nil {
@@ -127,8 +134,7 @@ func (s settings) runPhases(ctx context.Context, on testbed, rec *recording, r *
 	return nil
 }
 
-// phases returns the two workloads of a run: one with distinct keys for each
-// worker and one with a few shared keys.
+// phases returns a run's two workloads: distinct keys for each worker, and a few shared keys.
 func (s settings) phases() []load.Config {
 	own := load.Config{Name: "distinct", Workers: s.workers, Cycles: s.cycles, Seed: s.seed, Keys: load.DistinctKeys, Try: s.rate == 0, Rate: s.rate}
 	if s.rate > 0 {
@@ -143,10 +149,10 @@ func (s settings) phases() []load.Config {
 
 // reportBusy holds the results of the -busy workload.
 type reportBusy struct {
-	Goroutines int               `json:"goroutines"`
-	Tries      int64             `json:"tries"`
-	Failed     map[string]int64  `json:"failed"` // keyed by load.FailureNames; "held" is expected
-	Errors     map[string]string `json:"first_errors,omitempty"`
+	Goroutines int               `json:"goroutines"`             // number of workers, from -busy
+	Tries      int64             `json:"tries"`                  // their attempts to acquire the held key
+	Failed     map[string]int64  `json:"failed"`                 // keyed by load.FailureNames; "held" is expected
+	Errors     map[string]string `json:"first_errors,omitempty"` // first error of each kind, except "held"
 }
 
 // summarizeBusy reports the results of the workers started by -busy.

@@ -9,13 +9,14 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 )
 
-// minCPUPhase is the shortest phase whose load outweighs the cost of asking the servers.
+// minCPUPhase is the shortest phase for which the servers' CPU use is reported. In a shorter one,
+// the cost of querying the servers could outweigh the load.
 const minCPUPhase = time.Second
 
 // serverLoad is the CPU use of one node during a phase.
 type serverLoad struct {
-	Node  string  `json:"node"` // n1 is the first
-	Cores float64 `json:"cores"`
+	Node  string  `json:"node"`  // n1 is the first
+	Cores float64 `json:"cores"` // CPU time divided by the phase's duration
 }
 
 // readCPU returns the CPU time of each node.
@@ -23,8 +24,8 @@ func (on testbed) readCPU(ctx context.Context) []cluster.CPUTime {
 	return on.ReadCPU(ctx, on.checked.Nodes, on.prefix)
 }
 
-// loadSince returns the CPU use of the nodes during a phase that began at the reading before
-// and has just ended. It omits the nodes for which that is unknown.
+// loadSince returns the nodes' CPU use during a phase of the given length that has just ended.
+// before is the result of readCPU at its start. Nodes whose use is unknown are omitted.
 func (on testbed) loadSince(ctx context.Context, before []cluster.CPUTime, length time.Duration) (loads []serverLoad) {
 	if length < minCPUPhase {
 		return nil

@@ -20,11 +20,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// A session is one run or drill. It applies load to the nodes and checks the
-// result.
+// A session is one run or drill. It applies load to the nodes and checks the result.
 type session struct {
 	settings
-	text  io.Writer
+	text  io.Writer                                                                         // receives the text report
 	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // starts the nodes
 	open  func(urls []string, cfg redlock.Config) (peer.Locker, error)                      // creates a locker under test
 
@@ -34,10 +33,9 @@ type session struct {
 	competeFor time.Duration // length of the competition after the load; if zero, there is none
 }
 
-// run starts the nodes, applies the load and checks the history. If ctx is
-// canceled, it stops the load and checks the history so far. Violations are
-// recorded in the report; an error means that setup, cleanup, a temporary file or
-// writing the history file failed.
+// run starts the nodes, applies the load and checks the history. If ctx is canceled, it stops the
+// load and checks the history so far. Violations are recorded in the report; an error means that
+// setup, cleanup, a temporary file or writing the history file failed.
 func (s session) run(ctx context.Context) (r report, err error) {
 	// Create the file first, so that a bad path fails before a long run.
 	written, err := createHistory(s.history)
@@ -85,7 +83,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	completed := err == nil && ctx.Err() == nil && r.Stopped == ""
 	competes := s.competeFor > 0 && completed && !rec.holds.Empty()
 	if competes {
-		found = on.inspectAndTidy(after) // first, or a leaked lock could expire unseen
+		found = on.inspectAndTidy(after) // scan before the competition, or a leaked lock could expire unseen
 		closing = errors.Join(closing, s.compete(ctx, on, found, &r))
 		r.Interrupted = ctx.Err() != nil
 	}
@@ -104,7 +102,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
 	}
 	r.judge(verdict, found, closing)
-	tooBrief := competes && s.ttl < 2*cluster.ExpiryLag // for DeleteLocks to see a competitor's leak
+	tooBrief := competes && s.ttl < 2*cluster.ExpiryLag // DeleteLocks could miss a leak with so short a TTL
 	blind := tooBrief || !rec.couldSeeLeak(found, r.Faults)
 	r.Check.LeaksUntested = blind && r.Total().Left == 0
 	for _, err := range markersLeft {
@@ -126,8 +124,7 @@ func (s session) applyLoad(ctx context.Context, on *testbed, rec *recording, r *
 	return s.load(ctx, *on, rec, r)
 }
 
-// createHistory creates the -history file. It returns nil, nil if name is
-// empty.
+// createHistory creates the -history file. It returns nil, nil if name is empty.
 func createHistory(name string) (*os.File, error) {
 	if name == "" {
 		return nil, nil
@@ -135,9 +132,8 @@ func createHistory(name string) (*os.File, error) {
 	return cli.CreateFile("history", name)
 }
 
-// writeHistory writes the events of all leases to file and closes it. Failed
-// acquires are not included. It stops at the first error, and does nothing if
-// file is nil.
+// writeHistory writes the events of all leases to file and closes it. Failed acquires are not
+// included. It stops at the first error, and does nothing if file is nil.
 func writeHistory(file *os.File, holds iter.Seq[history.Hold]) error {
 	if file == nil {
 		return nil

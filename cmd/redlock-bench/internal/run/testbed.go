@@ -19,14 +19,14 @@ import (
 // A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
-	prefix      string // of all keys
-	checked     preflight.Result
-	lockers     []peer.Locker // with -busy, the last one holds the busy key
-	quarantines *quarantineFeed
+	prefix      string           // the session's key prefix
+	checked     preflight.Result // the result of checking the nodes before the load
+	lockers     []peer.Locker    // with -busy, the last one holds the busy key
+	quarantines *quarantineFeed  // the quarantines that the lockers report
 }
 
-// prepare adapts the nodes to the session, and returns their state. It returns an error if
-// the session cannot run on them.
+// prepare configures the cluster, adds any proxies and runs the preflight check. It returns the
+// state of the nodes, or an error if the session cannot run on them.
 func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState, error) {
 	c := on.Cluster
 	assumedDurable := c.Durable && !s.isDrill() && !s.bestEffort
@@ -82,8 +82,8 @@ func (s session) connect(ctx context.Context, on *testbed) (err error) {
 	return on.checkRelease(ctx)
 }
 
-// initNodes writes the markers of -strict, and checks the nodes again. That is safe even on
-// Compose nodes, because no lock was ever held under the session's prefix.
+// initNodes writes the marker keys of -strict, so that the nodes vote at once, and checks them again.
+// That is safe even on Compose nodes, because no lock was ever held under the session's prefix.
 func (s settings) initNodes(ctx context.Context, on *testbed, cfg redlock.Config) error {
 	all, err := redlock.ParseNodes(on.URLs...)
 	if err != nil {
@@ -100,8 +100,8 @@ func (s settings) initNodes(ctx context.Context, on *testbed, cfg redlock.Config
 // the load. Such a session still has a report.
 var errNoLoad = errors.New("the load did not start")
 
-// awaitQuorum counts down the quarantine if no majority can vote, and then waits until every
-// locker has acquired a lock.
+// awaitQuorum counts down the quarantine if no majority can vote, and then waits until every locker
+// has acquired a lock. A run without -strict that already has a quorum skips both.
 func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 	if on.checked.HasQuorum && !s.isDrill() && !s.strict {
 		return nil // a run's timeline shows any remaining failure
@@ -135,6 +135,7 @@ func (s settings) maxTTL() time.Duration {
 	return max(s.ttl, 30*time.Second)
 }
 
+// lockerConfig returns the Config of the session's lockers, whose keys start with prefix.
 func (s settings) lockerConfig(c *cluster.Cluster, prefix string) redlock.Config {
 	return redlock.Config{
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict, Fair: s.fair,
@@ -151,8 +152,7 @@ func (s settings) lockerConfig(c *cluster.Cluster, prefix string) redlock.Config
 // isDrill reports whether the session injects faults.
 func (s settings) isDrill() bool { return len(s.plan) > 0 }
 
-// proxied reports whether the nodes need proxies, either for -rtt or for
-// network faults.
+// proxied reports whether the nodes need proxies, either for -rtt or for network faults.
 func (s settings) proxied() bool {
 	return len(s.rtt) > 0 || slices.ContainsFunc(s.plan, func(a nodes.Act) bool { return a.Fault.OnTheWay() })
 }

@@ -22,6 +22,7 @@ var textFuncs = map[string]any{
 	"embeddedNote": func() string { return output.EmbeddedNote },
 }
 
+// texts holds the templates of the text report's sections.
 var texts = template.Must(template.New("").Funcs(textFuncs).Parse(textSource))
 
 // render executes the template named text and writes the result to w.
@@ -33,6 +34,7 @@ func render(w io.Writer, text string, about any) {
 	io.WriteString(w, b.String())
 }
 
+// failuresText formats the nonzero counts in failed, as in "held 3, no quorum 1", or returns "none".
 func failuresText(failed map[string]int64) string {
 	var kinds []string
 	for _, name := range load.FailureNames {
@@ -46,8 +48,7 @@ func failuresText(failed map[string]int64) string {
 	return strings.Join(kinds, ", ")
 }
 
-// words formats a JSON field name for display by replacing underscores with
-// spaces.
+// words formats a JSON field name for display by replacing underscores with spaces.
 func words(name string) string { return strings.ReplaceAll(name, "_", " ") }
 
 // seconds formats s seconds as a duration, rounded to milliseconds.

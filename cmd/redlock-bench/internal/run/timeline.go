@@ -18,26 +18,26 @@ import (
 // and records the same data for the report.
 type timeline struct {
 	out       io.Writer
-	epoch     time.Time
-	phases    []*phase
-	intervals []interval
-	acts      []nodes.Played
-	fault     []nodes.Fault // current fault of each node, or ""
-	last      time.Duration // start of the current interval
-	watch     *outageWatch  // ends a phase of -n cycles; nil without -n
+	epoch     time.Time      // start of the load, from which all times count
+	phases    []*phase       // the phases that are running
+	intervals []interval     // those printed so far
+	acts      []nodes.Played // the acts that have finished, in order
+	fault     []nodes.Fault  // current fault of each node, or ""
+	last      time.Duration  // start of the current interval
+	watch     *outageWatch   // ends a run with -n that gets no grants; nil without -n
 
-	timeLeft func(now time.Duration) time.Duration // if not nil, can prolong the load
+	timeLeft func(now time.Duration) time.Duration // if not nil, returns how much longer the load must run
 
-	feed        *quarantineFeed
-	quarantines []reportQuarantine
+	feed        *quarantineFeed    // the lockers' events, for recordQuarantines
+	quarantines []reportQuarantine // those printed so far
 }
 
 // An interval summarizes about one second of load. Its JSON field names are
 // stable, but fields may be added.
 type interval struct {
-	UntilS    float64          `json:"until_s"` // end of the interval, since the load started
-	Grants    int64            `json:"grants"`
-	Rate      float64          `json:"grants_per_s"`
+	UntilS    float64          `json:"until_s"`                 // end of the interval, since the load started
+	Grants    int64            `json:"grants"`                  // successful acquires, except of renewed leases
+	Rate      float64          `json:"grants_per_s"`            // Grants per second
 	P99Own    float64          `json:"p99_own_us,omitempty"`    // acquire latency on uncontended keys
 	P99Shared float64          `json:"p99_shared_us,omitempty"` // acquire latency on shared keys
 	Failed    map[string]int64 `json:"failed,omitempty"`        // nonzero counts, keyed by load.FailureNames
@@ -101,10 +101,12 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	}
 }
 
+// recordingFailed reports whether a temporary file of any running phase has failed.
 func (t *timeline) recordingFailed() bool {
 	return slices.ContainsFunc(t.phases, func(p *phase) bool { return p.err() != nil })
 }
 
+// gaveUp reports whether a run with -n has gone too long without a grant.
 func (t *timeline) gaveUp() bool { return t.watch != nil && t.watch.expired() }
 
 // recordInterval collects the cycles since the last interval, and prints their summary.
@@ -147,6 +149,7 @@ func (t *timeline) recordInterval() {
 	fmt.Fprintln(t.out, b.line())
 }
 
+// recordAct prints an act that has started or finished, and updates t.fault and t.acts.
 func (t *timeline) recordAct(a nodes.Played) {
 	confirmed := a.Seen > 0 && a.Err == nil
 	for _, n := range a.Nodes {
@@ -182,8 +185,7 @@ func (b interval) line() string {
 	return strings.TrimRight(line, " ")
 }
 
-// formatAct returns the timeline row for a fault that has just started or has
-// finished verification.
+// formatAct returns the timeline row for an act that has just started, or has been verified.
 func formatAct(p nodes.Played) string {
 	switch {
 	case p.Seen == 0:
