@@ -14,18 +14,18 @@ import (
 // but not enforced, because results depend on the hardware and its load. The
 // JSON field names are stable; fields may be added.
 type aim struct {
-	What    string   `json:"what"`
-	Scene   string   `json:"scene"`
+	What    string   `json:"what"`              // label for the report
+	Scene   string   `json:"scene"`             // name of the scenario
 	Who     string   `json:"who,omitempty"`     // library name; if empty, quorumlock
 	Against string   `json:"against,omitempty"` // if set, Value is a ratio to this library's result
-	Metric  string   `json:"metric"`
-	Value   *float64 `json:"value"`
-	Unit    string   `json:"unit"`
-	AtLeast bool     `json:"at_least"` // whether Goal is a minimum rather than a maximum
-	Goal    float64  `json:"goal"`
-	Stretch *float64 `json:"stretch,omitempty"`
+	Metric  string   `json:"metric"`            // name of the metric, as in figures.metrics
+	Value   *float64 `json:"value"`             // the measured result; nil if there is none
+	Unit    string   `json:"unit"`              // of Value and Goal; "×" for a ratio
+	AtLeast bool     `json:"at_least"`          // whether Goal is a minimum rather than a maximum
+	Goal    float64  `json:"goal"`              // the target for Value
+	Stretch *float64 `json:"stretch,omitempty"` // a more ambitious target, if any
 
-	AgainstScene string  `json:"against_scene,omitempty"` // if set, Value is a ratio to the same library's result there
+	AgainstScene string  `json:"against_scene,omitempty"` // if set, Value is a ratio to Who's result in this scene
 	Largest      bool    `json:"largest,omitempty"`       // Value is the maximum over the repetitions, not the median
 	PlusCycles   float64 `json:"plus_cycles,omitempty"`   // number of measured uncontended cycles that Goal includes
 }

@@ -15,15 +15,16 @@ import (
 
 // renewals records renewal intervals, failed renewals and lost leases.
 type renewals struct {
-	lost atomic.Int64
+	lost atomic.Int64 // number of leases that ended without a release
 
-	mu         sync.Mutex // guards the fields below
-	last       map[string]time.Time
-	intervals  load.Durations // not recorded while the histogram is nil
-	failed     int64
-	firstError string
+	mu         sync.Mutex           // guards the fields below
+	last       map[string]time.Time // each key's latest successful renewal
+	intervals  load.Durations       // times between a key's renewals; not recorded while the histogram is nil
+	failed     int64                // number of failed renewals
+	firstError string               // of the first failed renewal
 }
 
+// renewed records an attempt to renew key. It is the hook for peer.Trace.Renewed.
 func (r *renewals) renewed(key string, err error) {
 	now := time.Now()
 	r.mu.Lock()
@@ -39,8 +40,7 @@ func (r *renewals) renewed(key string, err error) {
 	r.last[key] = now
 }
 
-// swapHistogram replaces the histogram of renewal intervals and returns the previous
-// one. A zero argument stops recording.
+// swapHistogram records renewal intervals in to, or stops if to is zero. It returns the old histogram.
 func (r *renewals) swapHistogram(to load.Durations) load.Durations {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -28,9 +28,9 @@ type chart struct {
 	Description string      // the chart's values, for screen readers
 	Columns     []chartText // one heading for each number of servers
 	Headings    []chartText // one heading for each group of bars
-	Bars        []chartBar
-	Notes       []chartText
-	Height      int
+	Bars        []chartBar  // of all columns
+	Notes       []chartText // lines of text below the bars
+	Height      int         // of the image, in pixels
 }
 
 // A chartText is a line of text in the column at X, with its baseline at Y.
@@ -42,10 +42,10 @@ type chartText struct {
 // A chartBar is a labeled bar.
 type chartBar struct {
 	chartText
-	Value  string
-	Own    bool   // whether the library is quorumlock
-	Mark   string // refers to a note; "" for none
-	Length float64
+	Value  string  // the formatted throughput
+	Own    bool    // whether the library is quorumlock
+	Mark   string  // "*" if a note lists problems of this result, or ""
+	Length float64 // in pixels
 }
 
 // svg writes the throughput of the uncontended mode as a self-contained SVG bar
@@ -93,7 +93,7 @@ func (r comparison) chart() (c chart) {
 	}
 	notes = slices.Concat(notes, failures, []string{r.provenance(), r.method()})
 	for _, note := range notes {
-		// Wrap skips text with consecutive spaces, which some CPU names have.
+		// Collapse spaces first: Wrap skips text with consecutive spaces, which some CPU names have.
 		for line := range strings.Lines(cli.Wrap(strings.Join(strings.Fields(note), " "))) {
 			c.Notes = append(c.Notes, chartText{Text: strings.TrimSpace(line), Y: y})
 			y += chartLine

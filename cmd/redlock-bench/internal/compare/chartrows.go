@@ -9,10 +9,9 @@ import (
 // chartMetric is the metric that the SVG chart shows.
 const chartMetric = "cycles_per_s"
 
-// selectRows returns the rows of a scenario that the chart shows: one for each
-// library and number of servers. For quorumlock, that is the first variant in
-// the order of peer.All, which starts with the defaults. For other libraries, it
-// is the fastest. If only one library was measured, all rows are shown.
+// selectRows returns the rows of a scenario that the chart shows: one for each library and number of
+// servers. For quorumlock, that is the first variant in peer.All, which starts with the defaults. For
+// other libraries, it is the fastest. If only one library was measured, all rows are shown.
 func (r comparison) selectRows(rows []row) (shown []row) {
 	if !r.comparesLibraries() {
 		return rows
@@ -29,8 +28,7 @@ func (r comparison) selectRows(rows []row) (shown []row) {
 	return shown
 }
 
-// comparesLibraries reports whether the uncontended mode measured more than one
-// library.
+// comparesLibraries reports whether the uncontended mode measured more than one library.
 func (r comparison) comparesLibraries() bool {
 	return slices.ContainsFunc(r.scenesOf(modeUncontended), func(sc sceneResult) bool {
 		return slices.ContainsFunc(sc.Rows, func(other row) bool { return other.module() != sc.Rows[0].module() })

@@ -15,19 +15,16 @@ import (
 )
 
 const (
-	// childGrace is how long a child process may run beyond its scenario's
-	// planned duration.
+	// childGrace is how long a child process may run beyond its scenario's planned duration.
 	childGrace = time.Minute
-	// childStopTimeout is how long an interrupted child process has to release its
-	// locks before it is killed.
+	// childStopTimeout is how long an interrupted child has to release its locks before it is killed.
 	childStopTimeout = 10 * time.Second
 )
 
 // errHung indicates that a measurement timed out.
 var errHung = errors.New("hung")
 
-// measureInChild runs t in a child process. If the child times out, the error
-// wraps errHung.
+// measureInChild runs t in a child process. If the child times out, the error wraps errHung.
 func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	self, err := os.Executable()
 	if err != nil {

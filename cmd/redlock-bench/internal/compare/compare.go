@@ -1,6 +1,12 @@
-// Package compare implements the compare command, which benchmarks several lock
-// libraries in the same scenarios and reports the results as text, JSON, Markdown,
-// HTML or an SVG chart.
+// Package compare implements the compare command, which benchmarks several lock libraries in the
+// same scenarios and reports the results as text, JSON, Markdown, HTML or an SVG chart.
+//
+// A scenario, or scene, is a workload, and a mode is a family of scenarios that -modes selects. A
+// cycle is one acquire and release; a handover is a grant to a worker other than the previous
+// holder. A step plans one measurement: one library ("who") in one scenario, in one repetition,
+// with one go-redis connection pool. A contest runs each step as a task in a child process, which
+// returns figures. A metric is one named number in them. The report is a comparison: it has a row
+// for each scenario and library, which summarizes the repetitions, and aims (performance targets).
 package compare
 
 import (
@@ -22,22 +28,22 @@ import (
 // compareSettings holds the parsed flags of the compare command.
 type compareSettings struct {
 	nodes   cli.NodeSet
-	length  time.Duration
-	durable bool   // nodes lose no data in a restart
-	json    string // a file name, "-" for stdout, "" for none
-	modes   []string
-	peers   []peer.Library
-	named   bool  // peers were chosen with -with
-	workers []int // worker counts for the uncontended and rtt scenarios
-	reps    int
-	leases  []int // lease counts; the "alive" and "idle" modes run one scenario for each
-	quick   bool
-	html    string // a file name, "" for none
-	svg     string // a file name, "" for none
-	write   string // a file name, "" for none
+	length  time.Duration  // -d: the usual duration of a measurement
+	durable bool           // nodes lose no data in a restart
+	json    string         // a file name, "-" for stdout, "" for none
+	modes   []string       // the selected modes, in execution order
+	peers   []peer.Library // the selected libraries
+	named   bool           // peers were chosen with -with
+	workers []int          // worker counts for the uncontended and rtt scenarios
+	reps    int            // repetitions of each measurement
+	leases  []int          // lease counts; the "alive" and "idle" modes run one scenario for each
+	quick   bool           // -quick: fewer and shorter measurements
+	html    string         // file for the HTML report; "" for none
+	svg     string         // file for the SVG chart; "" for none
+	write   string         // existing Markdown file whose tables to replace; "" for none
 
-	allowUnidentified bool
-	warnings          cli.Warnings
+	allowUnidentified bool         // sets quorumlock's Config.AllowUnidentified
+	warnings          cli.Warnings // from parsing the flags
 }
 
 // parseCompare parses and validates the arguments of the compare command.
@@ -116,9 +122,8 @@ func (s *compareSettings) distinctFiles() error {
 	return nil
 }
 
-// checkNodeKind rejects flags that the selected kind of nodes does not support.
-// If the user set -modes explicitly, as indicated by named, an unsupported
-// mode is an error; otherwise the mode is removed from s.modes.
+// checkNodeKind rejects flags that the selected kind of nodes does not support. An unsupported mode
+// is an error if named is set, meaning that -modes was given. Otherwise it is removed from s.modes.
 func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
 		return errors.New("flag -write: results from embedded servers are not representative: use -nodes spawn:5")
@@ -183,8 +188,7 @@ func Command(args []string, c cli.Console) (int, error) {
 	}, comparison.status), nil
 }
 
-// status returns the command's exit status, which does not depend on the
-// measured speed.
+// status returns the command's exit status, which does not depend on the measured speed.
 func (r comparison) status(err error, interrupted bool) int {
 	switch {
 	case err != nil && !errors.Is(err, context.Canceled) || r.overlaps() > 0:
@@ -197,9 +201,8 @@ func (r comparison) status(err error, interrupted bool) int {
 	return cli.ExitOK
 }
 
-// listFlag defines a flag that takes a comma-separated list of choices from the
-// slice all. By default, every choice is selected. The selection keeps the
-// order of that slice.
+// listFlag defines a flag that takes a comma-separated list of choices from the slice all. By
+// default, every choice is selected. The selection keeps the order of that slice.
 func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	*p = all
 	fs.Func(name, cli.CommaList, func(text string) error {

@@ -20,7 +20,7 @@ type contest struct {
 	compareSettings
 	progress io.Writer // receives progress messages
 
-	measure func(ctx context.Context, t task) (figures, error)
+	measure func(ctx context.Context, t task) (figures, error) // measureInChild, except in tests
 }
 
 // report checks the nodes, runs all measurements and summarizes them. If ctx is
@@ -56,9 +56,8 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	return r, nil
 }
 
-// run takes the planned measurements. If ctx is canceled, it returns the
-// completed ones. If a majority of the servers stays unavailable, it returns
-// them with the cause.
+// run takes the planned measurements. If ctx is canceled, it returns the completed ones. If a
+// majority of the servers stays unavailable, it returns them with the cause.
 func (c contest) run(ctx context.Context) (all measurements, stopped error) {
 	steps := c.plan()
 	began := time.Now()
@@ -126,8 +125,8 @@ func (c contest) takeStep(ctx context.Context, s step, before health) (t measure
 // cleanupTimeout limits deleteAuxiliary.
 const cleanupTimeout = time.Minute
 
-// deleteAuxiliary deletes the auxiliary keys under prefix from the available
-// servers. It ignores errors, because those keys expire anyway.
+// deleteAuxiliary deletes the keys under prefix that outlive their locks, such as fence counters,
+// from the available servers. It ignores errors, because those keys expire anyway.
 func (c contest) deleteAuxiliary(ctx context.Context, prefix string, servers health) {
 	available := c.nodes
 	available.URLs = nil
@@ -171,8 +170,7 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// runStep runs the workload of s. It starts new servers unless the user supplied
-// server URLs.
+// runStep runs the workload of s. It starts new servers unless the user supplied server URLs.
 func (c contest) runStep(ctx context.Context, s step, prefix string, down []int) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {

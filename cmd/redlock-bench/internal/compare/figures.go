@@ -11,27 +11,27 @@ import (
 // do not apply to the mode are omitted. The suffix of a JSON name gives its
 // unit. "redlock-bench help json" documents the nested objects.
 type figures struct {
-	Seconds    float64 `json:"seconds"`
-	Cycles     int64   `json:"cycles"`
-	Rate       float64 `json:"cycles_per_s"`
-	Failed     int64   `json:"failed"` // calls that returned an error
-	FirstError string  `json:"first_error,omitempty"`
-	Cut        int     `json:"cut"`               // calls still in flight 3 s after the workload stopped
-	Closing    string  `json:"closing,omitempty"` // error from closing the lockers
-	Overlaps   int     `json:"overlaps"`          // times that two workers held the same key
-	Left       *int    `json:"left"`              // keys left on the nodes after all releases; nil if a scan failed
+	Seconds    float64 `json:"seconds"`               // length of the measured period
+	Cycles     int64   `json:"cycles"`                // successful cycles, or renewals in the alive mode
+	Rate       float64 `json:"cycles_per_s"`          // Cycles divided by Seconds
+	Failed     int64   `json:"failed"`                // calls that returned an error
+	FirstError string  `json:"first_error,omitempty"` // a sample error: the first of its kind
+	Cut        int     `json:"cut"`                   // calls still in flight 3 s after the workload stopped
+	Closing    string  `json:"closing,omitempty"`     // error from closing the lockers
+	Overlaps   int     `json:"overlaps"`              // times that two workers held the same key
+	Left       *int    `json:"left"`                  // keys left on the nodes after all releases; nil if a scan failed
 
-	Acquire *load.Latency `json:"acquire,omitempty"`
-	Release *load.Latency `json:"release,omitempty"`
-	Cycle   *load.Latency `json:"cycle,omitempty"`
+	Acquire *load.Latency `json:"acquire,omitempty"` // latency of the acquires of successful cycles
+	Release *load.Latency `json:"release,omitempty"` // latency of their releases
+	Cycle   *load.Latency `json:"cycle,omitempty"`   // latency of the whole cycles
 
-	Cost      part `json:"cost_per_cycle,omitempty"`
-	Others    part `json:"others,omitempty"` // CPU use of other programs
-	Contended part `json:"contended,omitempty"`
-	WakeUp    part `json:"wakeup,omitempty"`
-	Fault     part `json:"fault,omitempty"`
-	Alive     part `json:"alive,omitempty"`
-	Idle      part `json:"idle,omitempty"`
+	Cost      part `json:"cost_per_cycle,omitempty"` // CPU time, allocations and traffic per cycle
+	Others    part `json:"others,omitempty"`         // CPU use of other programs
+	Contended part `json:"contended,omitempty"`      // fairness, if all workers share one key
+	WakeUp    part `json:"wakeup,omitempty"`         // time from a release to the waiter's grant
+	Fault     part `json:"fault,omitempty"`          // results before, during and after a fault
+	Alive     part `json:"alive,omitempty"`          // number and cost of renewals
+	Idle      part `json:"idle,omitempty"`           // cost of holding leases without renewal
 }
 
 // A part is a group of related results, keyed by JSON name.
@@ -43,9 +43,8 @@ var metricNames = map[string]string{
 	"interval_p50_s": "renewal_interval_p50_s", "interval_longest_s": "renewal_interval_longest_s",
 }
 
-// metrics flattens the numeric results into a map with keys such as
-// acquire_p99_us. Keys are prefixed with the names of enclosing objects, except
-// for fields of type part.
+// metrics flattens the numeric results into a map with keys such as acquire_p99_us. Keys are
+// prefixed with the names of enclosing objects, except for fields of type part.
 func (f *figures) metrics() map[string]float64 {
 	found := make(map[string]float64)
 	text, err := json.Marshal(f)
@@ -75,10 +74,9 @@ func (f *figures) metrics() map[string]float64 {
 	return found
 }
 
-// hung reports whether no call returned during the measurement. Such a run is
-// not counted as zero throughput, because the cause may be the machine or this
-// program rather than the library. hung always returns false in the "fault",
-// "alive" and "idle" modes.
+// hung reports whether no call returned during the measurement. Such a run is not counted as zero
+// throughput, because the cause may be the machine or this program rather than the library. hung
+// always returns false in the "fault", "alive" and "idle" modes.
 func (f *figures) hung() bool {
 	return f != nil && f.Fault == nil && f.Alive == nil && f.Idle == nil && f.Rate == 0 && f.Failed == 0 && f.metrics()["handovers"] == 0
 }

@@ -15,9 +15,8 @@ import (
 // idleWorkers is the number of goroutines that acquire and release idle leases.
 const idleWorkers = 256
 
-// holdIdle acquires t.Leases leases, measures the CPU use of this process while
-// it only holds them, and releases them. The caller must close the returned
-// lockers, even on error.
+// holdIdle acquires t.Leases leases, measures the CPU use of this process while it only holds them,
+// and releases them. The caller must close the returned lockers, even on error.
 func (t task) holdIdle(ctx context.Context, lock peer.Library) (lockers []peer.Locker, f figures, err error) {
 	var lost atomic.Int64
 	if lockers, err = t.openHolder(ctx, lock, peer.Trace{Lost: func() { lost.Add(1) }}); err != nil {
@@ -32,7 +31,7 @@ func (t task) holdIdle(ctx context.Context, lock peer.Library) (lockers []peer.L
 		return lockers, f, err
 	}
 	clock.Sleep(ctx, clock.System{}, t.WarmUp) // nodes outside the quorum may still be replying
-	// Unlike runtime.GC, this also leaves no work for the background scavenger.
+	// Collect garbage now. Unlike runtime.GC, this leaves no work for the background scavenger.
 	debug.FreeOSMemory()
 
 	began, from := time.Now(), ownCPUTime()
@@ -53,9 +52,8 @@ func (t task) holdIdle(ctx context.Context, lock peer.Library) (lockers []peer.L
 	return lockers, f, ctx.Err()
 }
 
-// forEachLease calls do(0) through do(n-1) on at most idleWorkers goroutines
-// and waits for them. It returns the first error, after which it starts no
-// more calls.
+// forEachLease calls do(0) through do(n-1) on at most idleWorkers goroutines and waits for them. It
+// returns the first error, after which it starts no more calls.
 func forEachLease(n int, do func(i int) error) error {
 	var first atomic.Pointer[error]
 	load.Parallel(min(n, idleWorkers), func(worker int) error {

@@ -17,16 +17,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// benchmark is the name of the tool that measures the servers' throughput
-// limit.
+// benchmark is the name of the tool that measures the servers' throughput limit.
 const benchmark = "redis-benchmark"
 
-// benchmarkGrace is how long redis-benchmark may run beyond its expected
-// duration. Tests shorten it.
+// benchmarkGrace is how long redis-benchmark may run beyond its expected duration. Tests shorten it.
 var benchmarkGrace = childGrace
 
-// releaseScript is the standard compare-and-delete script of a single-node
-// lock.
+// releaseScript is the standard compare-and-delete script of a single-node lock.
 const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 
 // measureLimit runs redis-benchmark on sc.Nodes nodes in parallel and returns the
@@ -65,9 +62,8 @@ func (sc scenario) measureLimit(ctx context.Context, c *cluster.Cluster, prefix 
 	return f, nil
 }
 
-// commandRate returns a node's throughput for command in requests per second.
-// It increases the number of requests until a run lasts at least a quarter of
-// sc.Length.
+// commandRate returns a node's throughput for command in requests per second. It increases the
+// number of requests until a run lasts at least a quarter of sc.Length.
 func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (float64, error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {

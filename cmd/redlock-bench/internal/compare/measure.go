@@ -17,32 +17,28 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// MeasureName is the name under which the program must register MeasureCommand. Command
-// runs each measurement in a child process with this argument. It is not meant for
-// users.
+// MeasureName is the name under which the program must register MeasureCommand. Command runs each
+// measurement in a child process with this argument. It is not meant for users.
 const MeasureName = "measure"
 
 // A task describes one measurement for a child process to run.
 type task struct {
 	scenario
-	Who  string
-	Site peer.Site
-	PIDs []int // server process IDs, if this program spawned the servers
+	Who  string    // name of the library to measure
+	Site peer.Site // the nodes and settings with which to open it
+	PIDs []int     // server process IDs, if this program spawned the servers
 }
 
-// A taskResult is the output of a child process: either results or an error
-// message.
+// A taskResult is the output of a child process: either results or an error message.
 type taskResult struct {
 	Figures *figures
 	Error   string
 }
 
 const (
-	// stopTimeout limits the wait for in-flight calls, and then for Close, at
-	// the end of a measurement.
+	// stopTimeout limits the wait for in-flight calls, and then for Close, at the end of a measurement.
 	stopTimeout = 3 * time.Second
-	// settleTime is how long nodes have to apply the last releases before
-	// leftover keys are counted.
+	// settleTime is how long nodes have to apply the last releases before leftover keys are counted.
 	settleTime = 300 * time.Millisecond
 )
 
@@ -71,8 +67,7 @@ func MeasureCommand(args []string, c cli.Console) (int, error) {
 	return cli.ExitOK, nil
 }
 
-// measure runs the task. If ctx is canceled, it stops early and returns an
-// error.
+// measure runs the task. If ctx is canceled, it stops early and returns an error.
 func (t task) measure(ctx context.Context) (f figures, err error) {
 	lock, known := peer.Named(t.Who)
 	if !known {
@@ -219,9 +214,8 @@ func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f 
 	return f, errors.Join(err, ctx.Err())
 }
 
-// fairness measures how evenly the workers shared one key in [from, to). A
-// handover is a grant to a worker other than the previous holder. Unfinished
-// waits count with their duration so far.
+// fairness measures how evenly the workers shared one key in [from, to), and counts the handovers.
+// The acquires in waiting, which were still in flight at the end, count with their duration so far.
 func fairness(c *load.Pool, waiting []load.Call, from, to time.Duration) (f part, handovers int64) {
 	type turn struct {
 		worker int

@@ -11,9 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// throughFault kills or suspends nodes while c is running and measures the
-// effect, using [from, healthy) as the baseline. Suspended nodes are resumed
-// after t.Faulty.
+// throughFault kills or suspends nodes while c is running and measures the effect, using [from,
+// healthy) as the baseline. Suspended nodes are resumed after t.Faulty.
 func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, error) {
 	before := summarizeInterval(c, from, healthy, nil)
 	x := part{"healthy": before}
@@ -61,7 +60,7 @@ func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, err
 	return x, undone
 }
 
-// forEachTarget calls do in parallel on the server process of each node to be faulted.
+// forEachTarget calls do in parallel on the server processes of the first t.Nodes nodes.
 func (t task) forEachTarget(do func(*process.Process) error) error {
 	return load.Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
 		p, err := process.NewProcess(int32(t.PIDs[i]))
@@ -72,18 +71,17 @@ func (t task) forEachTarget(do func(*process.Process) error) error {
 	})
 }
 
-// interval summarizes a part of a measurement.
+// An interval summarizes the cycles that ended in one period of a fault measurement.
 type interval struct {
-	Seconds float64       `json:"seconds"`
-	Cycles  int64         `json:"cycles"` // successful cycles that ended in the interval
-	Rate    float64       `json:"cycles_per_s"`
-	Failed  int64         `json:"failed"`
-	Acquire *load.Latency `json:"acquire,omitempty"`
+	Seconds float64       `json:"seconds"`           // length of the interval
+	Cycles  int64         `json:"cycles"`            // successful cycles that ended in the interval
+	Rate    float64       `json:"cycles_per_s"`      // Cycles divided by Seconds
+	Failed  int64         `json:"failed"`            // failed cycles
+	Acquire *load.Latency `json:"acquire,omitempty"` // latency of the acquires
 }
 
-// summarizeInterval summarizes the cycles that ended in [from, to). Acquires
-// that began in the interval and are still in flight count with their duration
-// so far.
+// summarizeInterval summarizes the cycles that ended in [from, to). The acquires in hanging, which
+// are still in flight, count with their duration so far if they began in the interval.
 func summarizeInterval(c *load.Pool, from, to time.Duration, hanging []load.Call) interval {
 	x := load.Summarize(c.Between(from, to))
 	for _, h := range hanging {

@@ -13,12 +13,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
-// A meter reads the resource usage of this process, the servers and the
-// machine.
+// A meter reads the resource usage of this process, the servers and the machine.
 type meter struct {
-	servers []nodes.Direct
-	pids    []int // server process IDs, if this program spawned the servers
-	down    []int // indexes of the servers that were unavailable before the measurement
+	servers []nodes.Direct // a client for each server, to query INFO
+	pids    []int          // server process IDs, if this program spawned the servers
+	down    []int          // indexes of the servers that were unavailable before the measurement
 }
 
 // A reading is a snapshot of cumulative resource usage. CPU times are in
@@ -27,15 +26,15 @@ type reading struct {
 	at            time.Duration // since the load began
 	own, others   float64       // CPU time of this process and of unrelated programs
 	spawned       float64       // CPU time of the servers that this program spawned
-	allocs, bytes uint64
-	servers       []serverInfo
+	allocs, bytes uint64        // this process's heap allocations: their number and total size
+	servers       []serverInfo  // each server's INFO counters
 }
 
 // unknown marks a value that could not be read.
 const unknown = -1
 
-// begin returns the resource usage at the start of a measured period. Querying
-// the servers uses resources too, so it does that first.
+// begin returns the resource usage at the start of a measured period. It queries the servers first,
+// so that the cost of the queries falls outside the period.
 func (m meter) begin(ctx context.Context, c *load.Pool) reading {
 	servers := m.serversBefore(ctx)
 	r := m.readLocal(c)
@@ -62,8 +61,7 @@ func (m meter) readLocal(c *load.Pool) (r reading) {
 	return r
 }
 
-// cpuTime returns the total CPU time of the processes in seconds, or unknown on
-// error.
+// cpuTime returns the total CPU time of the processes in seconds, or unknown on error.
 func cpuTime(pids ...int) (sum float64) {
 	for _, pid := range pids {
 		p, err := process.NewProcess(int32(pid))
@@ -79,8 +77,7 @@ func cpuTime(pids ...int) (sum float64) {
 	return sum
 }
 
-// serverCPU returns the seconds of CPU time that the servers used between two
-// readings, or unknown.
+// serverCPU returns the CPU time in seconds that the servers used between two readings, or unknown.
 func serverCPU(from, to reading) float64 {
 	if from.spawned >= 0 && to.spawned >= 0 {
 		return to.spawned - from.spawned
@@ -88,8 +85,7 @@ func serverCPU(from, to reading) float64 {
 	return growth(from.servers, to.servers, "used_cpu_sys", "used_cpu_user")
 }
 
-// costOf returns the resource usage per cycle between two readings, or nil if
-// cycles is zero.
+// costOf returns the resource usage per cycle between two readings, or nil if cycles is zero.
 func costOf(from, to reading, cycles int64) part {
 	if cycles == 0 {
 		return nil
@@ -110,9 +106,8 @@ func costOf(from, to reading, cycles int64) part {
 	return c
 }
 
-// othersOf returns the average number of cores that other programs used between
-// two readings, or nil if it is unknown. Local servers that this program did
-// not start count as other programs.
+// othersOf returns the average number of cores that other programs used between two readings, or
+// nil if it is unknown. Local servers that this program did not start count as other programs.
 func othersOf(from, to reading) part {
 	if from.others < 0 || to.others < 0 {
 		return nil

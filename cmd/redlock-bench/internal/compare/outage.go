@@ -15,8 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// outageLimit is how long a comparison waits for failed servers to return.
-// Tests shorten it.
+// outageLimit is how long a comparison waits for failed servers to return. Tests shorten it.
 var outageLimit = 15 * time.Second
 
 // probeInterval is the pause between probes during an outage.
@@ -51,8 +50,8 @@ func probe(ctx context.Context, set cli.NodeSet) health {
 	return errs
 }
 
-// awaitRecovery probes the servers until they have recovered from the change from
-// previous to h, ctx is done or outageLimit has passed. It returns their latest health.
+// awaitRecovery probes the servers while needsRecovery(previous) is true, until ctx is done or
+// outageLimit has passed. h is their current health, and it returns the latest.
 func (h health) awaitRecovery(ctx context.Context, set cli.NodeSet, previous health) health {
 	deadline := time.Now().Add(outageLimit)
 	for h.needsRecovery(previous) && ctx.Err() == nil && time.Now().Before(deadline) {
@@ -62,8 +61,9 @@ func (h health) awaitRecovery(ctx context.Context, set cli.NodeSet, previous hea
 	return h
 }
 
-// needsRecovery reports whether a majority is down, or a server has just failed.
-// Skipping a step takes no time, so a brief failure could otherwise skip them all.
+// needsRecovery reports whether to wait before the next step: a majority is down, or a server has
+// failed since previous. Steps that need a failed server are skipped at once, so without the wait,
+// a brief failure could skip them all.
 func (h health) needsRecovery(previous health) bool {
 	justFailed := slices.ContainsFunc(h.down(), func(i int) bool { return previous[i] == nil })
 	return justFailed || h.checkQuorum() != nil

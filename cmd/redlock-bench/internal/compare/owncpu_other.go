@@ -4,6 +4,5 @@ package compare
 
 import "os"
 
-// ownCPUTime returns the CPU time of this process in seconds, or unknown on
-// error.
+// ownCPUTime returns the CPU time of this process in seconds, or unknown on error.
 func ownCPUTime() float64 { return cpuTime(os.Getpid()) }

@@ -24,24 +24,25 @@ var htmlPage = template.Must(template.ParseFS(pages, "pages/compare.html"))
 type chapterPage struct {
 	Title  string
 	Tables []output.Table
-	Bars   []bars
-	Curves []curve
+	Bars   []bars  // one bar chart per scenario, if the chapter has any
+	Curves []curve // throughput over time; only in the fault mode
 }
 
 // bars is a bar chart that compares the libraries in one scenario.
 type bars struct {
 	Title string
-	Each  []bar
+	Each  []bar // one bar per library
 }
 
+// A bar is one library's result in a bar chart of the HTML report.
 type bar struct {
-	Lock, Value string
+	Lock, Value string  // the library's title and its formatted result
 	Percent     float64 // length relative to the longest bar
 }
 
 // A curve plots throughput over time in a 300×60 SVG view box.
 type curve struct {
-	Title, Points string
+	Title, Points string  // the caption, and the "x,y" pairs of an SVG polyline
 	From, Width   float64 // horizontal extent of the shaded fault period
 }
 
@@ -73,6 +74,7 @@ func (r comparison) html(w io.Writer) error {
 	})
 }
 
+// bars returns a bar chart of each library's median for metric.
 func (sc sceneResult) bars(metric string) bars {
 	b := bars{Title: sc.Title + ", " + strings.Replace(metric, "_per_s", "/s", 1)}
 	longest := 0.0
@@ -85,8 +87,7 @@ func (sc sceneResult) bars(metric string) bars {
 	return b
 }
 
-// curves returns each library's throughput curve for the first repetition of
-// sc.
+// curves returns each library's throughput curve for the first repetition of sc.
 func (r comparison) curves(sc sceneResult) (all []curve) {
 	for _, t := range r.Measurements {
 		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
@@ -112,16 +113,14 @@ func (r comparison) curves(sc sceneResult) (all []curve) {
 	return all
 }
 
-// provenance returns a sentence that gives the date, hardware and software of the
-// comparison.
+// provenance returns a sentence that gives the date, hardware and software of the comparison.
 func (r comparison) provenance() string {
 	m := r.Machine
 	return fmt.Sprintf("Measured on %s on %d CPUs (%s), %s/%s %s, with %s and go-redis %s.",
 		r.Started.UTC().Format("2 January 2006"), m.CPUs, m.CPU, m.OS, m.Arch, m.Kernel, m.Go, r.Software.GoRedis)
 }
 
-// The -write flag replaces the text between these marker lines and preserves
-// the rest of the file.
+// The -write flag replaces the text between these marker lines and preserves the rest of the file.
 const (
 	markerFrom = "<!-- redlock-bench compare: from here -->"
 	markerTo   = "<!-- redlock-bench compare: to here -->"
@@ -147,9 +146,8 @@ func checkDocument(name string) error {
 	return nil
 }
 
-// updateDocument writes the report between the markers of the named Markdown file. It
-// does nothing if name is empty. If the comparison is incomplete, it returns
-// an error and leaves the file unchanged.
+// updateDocument writes the report between the markers of the named Markdown file. It does nothing if
+// name is empty. If the comparison is incomplete, it returns an error and leaves the file unchanged.
 func (r comparison) updateDocument(name string) error {
 	if name == "" {
 		return nil

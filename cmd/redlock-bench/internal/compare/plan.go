@@ -6,8 +6,8 @@ import "fmt"
 type step struct {
 	scenario
 	pool
-	who        string
-	repetition int
+	who        string // name of the library, or of redis-benchmark in the limit mode
+	repetition int    // starts at 1
 }
 
 // title describes the step for a progress message.

@@ -14,8 +14,8 @@ const (
 	poolLarger  = "larger"
 )
 
-// A pool identifies one of two connection pools. It is zero if the library is
-// measured with only one.
+// A pool says which of two go-redis connection pools a measurement used. It is zero if there is
+// only one.
 type pool struct {
 	Pool     string `json:"pool,omitempty"`      // poolDefault or poolLarger
 	PoolSize int    `json:"pool_size,omitempty"` // of the larger pool, per client and node
@@ -32,8 +32,7 @@ func (s compareSettings) pools(sc scenario, who string) []pool {
 	return []pool{{Pool: poolDefault}, {Pool: poolLarger, PoolSize: calls}}
 }
 
-// poolMetric returns the metric by which pools are compared in mode. Higher is
-// better.
+// poolMetric returns the metric by which pools are compared in mode. Higher is better.
 func poolMetric(mode string) string {
 	switch mode {
 	case modeContended, modeWaiting:
@@ -44,8 +43,8 @@ func poolMetric(mode string) string {
 	return "cycles_per_s"
 }
 
-// choosePools separates the measurements to publish from those with a library's
-// worse pool in a scenario. The default pool wins a tie.
+// choosePools splits all by pool: other gets the measurements with a library's worse pool in a
+// scenario, and chosen gets the rest, which the report shows. The default pool wins a tie.
 func (s compareSettings) choosePools(all measurements) (chosen, other measurements) {
 	type subject struct{ scene, who string }
 	worse := make(map[subject]string)

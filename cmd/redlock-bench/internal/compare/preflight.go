@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// awaitNodes checks the nodes, and returns their state once none is quarantined. It waits
-// even for a minority, so that all libraries use the same servers.
+// awaitNodes checks the nodes, and returns their state once none is quarantined. It waits even if a
+// majority could vote, so that all libraries use the same servers.
 func (c contest) awaitNodes(ctx context.Context) ([]cluster.NodeState, error) {
 	checked, err := c.checkNodes(ctx)
 	if err != nil {
@@ -29,8 +29,8 @@ func (c contest) awaitNodes(ctx context.Context) ([]cluster.NodeState, error) {
 // that it ends even if servers keep restarting.
 const maxRestartWaits = 5
 
-// awaitRestarted waits until no node is quarantined, and reports whether it had to. Only
-// quorumlock observes a quarantine, so measuring during one would distort the ratios.
+// awaitRestarted waits until no remote node is quarantined, and reports whether it had to. Only
+// quorumlock stops using such a node, so measuring during a quarantine would distort the ratios.
 func (c contest) awaitRestarted(ctx context.Context) bool {
 	if c.nodes.Kind != cli.KindRemote {
 		return false
@@ -42,6 +42,7 @@ func (c contest) awaitRestarted(ctx context.Context) bool {
 	return c.countDown(ctx, checked.Quarantine) == nil
 }
 
+// checkNodes runs the preflight check, on temporary servers unless the user supplied URLs.
 func (c contest) checkNodes(ctx context.Context) (preflight.Result, error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
@@ -53,6 +54,7 @@ func (c contest) checkNodes(ctx context.Context) (preflight.Result, error) {
 	return checked, errors.Join(err, on.Close())
 }
 
+// countDown waits for a quarantine of the given length, and prints why and how much is left.
 func (c contest) countDown(ctx context.Context, quarantine time.Duration) error {
 	if quarantine > 0 {
 		fmt.Fprintf(c.progress, "waiting: nodes cannot vote for %v because they may have restarted and lost locks\n", quarantine)

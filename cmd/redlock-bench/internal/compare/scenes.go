@@ -28,10 +28,10 @@ var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContende
 
 // A scenario is a workload that is run identically for each library.
 type scenario struct {
-	Name, Title, Mode string
-	Workers, Lockers  int
-	Beside            int // additional workers that wait for one key held by another locker
-	Hold              time.Duration
+	Name, Title, Mode string        // an ID for the JSON, a display name, and one of modes
+	Workers, Lockers  int           // Workers is the total for all lockers; 0 lockers means 1
+	Beside            int           // additional workers that wait for one key held by another locker
+	Hold              time.Duration // how long each lease is held
 	WarmUp, Length    time.Duration // Length is the measured period, which follows WarmUp
 
 	Act           nodes.Fault   // fault to inject after Length
@@ -47,8 +47,7 @@ type scenario struct {
 	rtt      time.Duration // latency added to each round trip
 }
 
-// standardWorkers is the worker count of scenarios that do not vary
-// concurrency.
+// standardWorkers is the worker count of scenarios that do not vary concurrency.
 const standardWorkers = 64
 
 // scenarios returns the scenarios of the selected modes, in execution order.
@@ -75,8 +74,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 	return all
 }
 
-// selectLibraries returns the names of the selected libraries that run in mode and satisfy the
-// predicate.
+// selectLibraries returns the names of the selected libraries that run in mode and satisfy can.
 func (s compareSettings) selectLibraries(mode string, can func(peer.Library) bool) []string {
 	names := []string{}
 	for _, l := range s.peers {
@@ -93,7 +91,7 @@ func (s compareSettings) runsByDefault(l peer.Library, mode string) bool {
 		return mode == modeUncontended
 	}
 	switch mode {
-	case modeRTT, modeFault, modeAlive, modeIdle: // nobody waits, so the uncontended mode shows the cost of Fair
+	case modeRTT, modeFault, modeAlive, modeIdle: // no client waits, so the uncontended mode shows the cost of Fair
 		return l.Name != peer.FairName
 	case modeWaiting, modeWakeUp:
 		return l.Name == peer.FairName || !s.quick
@@ -101,9 +99,8 @@ func (s compareSettings) runsByDefault(l peer.Library, mode string) bool {
 	return true
 }
 
-// limits returns the scenarios that measure the servers' throughput limit with
-// one worker and with standardWorkers. Each worker count is measured on all
-// nodes, and also on one node as a reference for single-node libraries.
+// limits returns the scenarios that measure the servers' throughput limit, with one worker and with
+// standardWorkers. Each runs on all nodes, and on one node as a reference for single-node libraries.
 func (s compareSettings) limits() (all []scenario) {
 	for _, nodes := range slices.Compact([]int{s.nodes.Count, 1}) {
 		for _, c := range []int{1, standardWorkers} {
@@ -124,6 +121,7 @@ func limitName(nodes, workers int) string {
 	return fmt.Sprintf("limit nodes=%d c=%d", nodes, workers)
 }
 
+// uncontended returns a scenario for each worker count, in which every worker locks its own keys.
 func (s compareSettings) uncontended() (all []scenario) {
 	for _, c := range s.workers {
 		all = append(all, scenario{Name: uncontendedName(c), Title: fmt.Sprintf("uncontended, c = %d", c), Workers: c})
@@ -151,12 +149,14 @@ func (s compareSettings) distant() (all []scenario) {
 	return all
 }
 
+// busy returns the scenario in which workers lock their own keys while others wait for a held key.
 func (s compareSettings) busy() []scenario {
 	return []scenario{{
 		Name: "busy", Title: fmt.Sprintf("%d waiters on a held key, c = %d", 4*standardWorkers, standardWorkers), Workers: standardWorkers, Beside: 4 * standardWorkers,
 	}}
 }
 
+// contended returns the scenarios in which all workers compete for one key.
 func (s compareSettings) contended() (all []scenario) {
 	for _, lockers := range []int{1, 8} {
 		sc := scenario{
@@ -192,8 +192,7 @@ func (s compareSettings) faults() (all []scenario) {
 	return all
 }
 
-// alive returns one renewal scenario per lease count, for the libraries that
-// report renewals.
+// alive returns one renewal scenario per lease count, for the libraries that report renewals.
 func (s compareSettings) alive() (all []scenario) {
 	ttl := 30 * time.Second
 	if s.quick {
@@ -202,8 +201,7 @@ func (s compareSettings) alive() (all []scenario) {
 	for _, n := range s.leases {
 		all = append(all, scenario{
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
-			// Wait for the first renewal of the last lease, then measure two
-			// renewals of each.
+			// Wait for the first renewal of the last lease, then measure two renewals of each.
 			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.selectLibraries(modeAlive, func(l peer.Library) bool { return l.Renews }),
 		})
 	}
@@ -226,10 +224,10 @@ func (s compareSettings) idle() (all []scenario) {
 	return all
 }
 
+// uncontendedName returns the name of the uncontended scenario with c workers.
 func uncontendedName(c int) string { return fmt.Sprintf("uncontended c=%d", c) }
 
-// titleOf returns the display name of the named library, or the name itself if
-// there is no such library.
+// titleOf returns the display name of the named library, or who itself if there is no such library.
 func titleOf(who string) string {
 	if lock, known := peer.Named(who); known {
 		return lock.Title

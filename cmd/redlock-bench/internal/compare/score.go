@@ -15,26 +15,26 @@ import (
 // stable; fields may be added.
 type comparison struct {
 	output.Heading
-	Took         float64            `json:"took_s"`
+	Took         float64            `json:"took_s"` // total duration in seconds
 	Server       string             `json:"server"` // such as "redis 7.0.15"
 	Settings     comparisonSettings `json:"settings"`
 	Libraries    []contestant       `json:"implementations"`
-	Scenes       []sceneResult      `json:"scenes"`
-	Aims         []aim              `json:"aims"`
+	Scenes       []sceneResult      `json:"scenes"`       // one for each scenario that ran
+	Aims         []aim              `json:"aims"`         // performance targets and their measured values
 	Measurements measurements       `json:"measurements"` // raw data for Scenes and Aims
 
 	Stopped    string       `json:"stopped,omitempty"`                 // the outage that ended the comparison early
 	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the worse of two pools
-	StrictCost []strictCost `json:"strict_cost,omitempty"`
+	StrictCost []strictCost `json:"strict_cost,omitempty"`             // if quorumlock ran with and without Strict
 }
 
 // comparisonSettings holds the flag values recorded in the report.
 type comparisonSettings struct {
-	Nodes       string  `json:"nodes"` // embedded, spawn or remote
-	Count       int     `json:"nodes_count"`
+	Nodes       string  `json:"nodes"`       // embedded, spawn or remote
+	Count       int     `json:"nodes_count"` // number of nodes
 	Repetitions int     `json:"repetitions"`
 	LengthS     float64 `json:"length_s"` // duration of each measurement, in seconds
-	Quick       bool    `json:"quick"`
+	Quick       bool    `json:"quick"`    // whether -quick was set
 
 	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 }
@@ -47,8 +47,8 @@ type contestant struct {
 
 // A measurement is the result of one run of one library in one scenario.
 type measurement struct {
-	Scene      string   `json:"scene"`
-	Who        string   `json:"who"`
+	Scene      string   `json:"scene"`      // name of the scenario
+	Who        string   `json:"who"`        // name of the library
 	Repetition int      `json:"repetition"` // starts at 1
 	Figures    *figures `json:"figures,omitempty"`
 	Error      string   `json:"error,omitempty"`      // set if Figures is nil
@@ -59,29 +59,29 @@ type measurement struct {
 // measurements lists the runs of a comparison in execution order.
 type measurements []measurement
 
-// sceneResult holds a scenario's results, with one row per library.
+// A sceneResult holds a scenario's results, with one row per library.
 type sceneResult struct {
-	Name    string  `json:"name"`
+	Name    string  `json:"name"` // the scenario's ID, such as "uncontended c=64"
 	Mode    string  `json:"mode"`
-	Title   string  `json:"title"`
-	Workers int     `json:"workers"`
-	Lockers int     `json:"lockers"`
-	Leases  int     `json:"leases,omitempty"`
+	Title   string  `json:"title"`            // for display
+	Workers int     `json:"workers"`          // total for all lockers
+	Lockers int     `json:"lockers"`          // number of clients
+	Leases  int     `json:"leases,omitempty"` // number held in the alive and idle modes
 	RTTMS   float64 `json:"rtt_ms,omitempty"` // latency added to each round trip
-	Rows    []row   `json:"rows"`
+	Rows    []row   `json:"rows"`             // one per library
 }
 
 // A row summarizes all repetitions of one library in one scenario.
 type row struct {
-	Who       string             `json:"who"`
-	Title     string             `json:"title"`
-	Runs      int                `json:"runs"`
-	Figures   map[string]spread  `json:"figures"`    // keyed by metric name
-	VsRedsync map[string]float64 `json:"vs_redsync"` // ratio to redsync's result, as the median over repetitions
-	Failed    int64              `json:"failed"`     // total failed calls in all runs
-	Cut       int                `json:"cut"`
-	Hung      int                `json:"hung,omitempty"` // runs that timed out or in which no call returned; excluded from Figures
-	Overlaps  int                `json:"overlaps"`
+	Who       string             `json:"who"`                    // name of the library
+	Title     string             `json:"title"`                  // its display name
+	Runs      int                `json:"runs"`                   // repetitions that returned figures
+	Figures   map[string]spread  `json:"figures"`                // keyed by metric name
+	VsRedsync map[string]float64 `json:"vs_redsync"`             // median over repetitions of the ratio to redsync
+	Failed    int64              `json:"failed"`                 // total failed calls in all runs
+	Cut       int                `json:"cut"`                    // total calls still in flight after stopTimeout
+	Hung      int                `json:"hung,omitempty"`         // runs that timed out or had no call return; not in Figures
+	Overlaps  int                `json:"overlaps"`               // total times that two workers held the same key
 	Left      *int               `json:"left"`                   // leftover keys, maximum over all runs
 	Foreign   *float64           `json:"foreign_cores"`          // cores used by other programs, maximum over all runs
 	Errors    []string           `json:"first_errors,omitempty"` // first errors of each run, without duplicates
@@ -111,8 +111,7 @@ func (all measurements) metricsOf(scenario, who string) map[int]map[string]float
 	return found
 }
 
-// median returns the median of metric across repetitions, or nil if no
-// repetition has it.
+// median returns the median of metric across repetitions, or nil if no repetition has it.
 func median(mine map[int]map[string]float64, metric string) *float64 {
 	var values []float64
 	for _, run := range mine {
@@ -123,6 +122,7 @@ func median(mine map[int]map[string]float64, metric string) *float64 {
 	return medianOf(values)
 }
 
+// medianOf returns the median of values, or nil if there are none.
 func medianOf(values []float64) *float64 {
 	if m, err := stats.Median(values); err == nil {
 		return &m
@@ -130,9 +130,8 @@ func medianOf(values []float64) *float64 {
 	return nil
 }
 
-// ratio returns the median of the per-repetition ratios mine/theirs for metric,
-// or nil if no ratio can be computed. Pairing runs by repetition reduces the
-// effect of varying machine load.
+// ratio returns the median of the per-repetition ratios mine/theirs for metric, or nil if there are
+// none. Pairing runs by repetition reduces the effect of varying machine load.
 func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 	return medianOf(ratios(mine, theirs, metric))
 }
@@ -147,8 +146,7 @@ func ratios(mine, theirs map[int]map[string]float64, metric string) (values []fl
 	return values
 }
 
-// score summarizes the measurements by scenario and library. It omits scenarios
-// that did not run.
+// score summarizes the measurements by scenario and library. It omits scenarios that did not run.
 func (s compareSettings) score(all measurements) (results []sceneResult) {
 	for _, sc := range s.scenarios() {
 		r := sceneResult{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
@@ -168,8 +166,7 @@ func (s compareSettings) score(all measurements) (results []sceneResult) {
 	return results
 }
 
-// limitOf returns redis-benchmark's metrics for the number of nodes that the
-// named library uses.
+// limitOf returns redis-benchmark's metrics for the number of nodes that the named library uses.
 func (all measurements) limitOf(who string, nodes, workers int) map[int]map[string]float64 {
 	if lock, _ := peer.Named(who); lock.Single {
 		nodes = 1
@@ -177,6 +174,7 @@ func (all measurements) limitOf(who string, nodes, workers int) map[int]map[stri
 	return all.metricsOf(limitName(nodes, workers), benchmark)
 }
 
+// row summarizes the repetitions of the library who in the named scenario.
 func (all measurements) row(scenario, who string) row {
 	r := row{Who: who, Title: titleOf(who), Figures: make(map[string]spread), VsRedsync: make(map[string]float64)}
 	for _, t := range all {
@@ -230,8 +228,7 @@ func (r *row) addMeasurement(t measurement) {
 	}
 }
 
-// overlaps returns the number of mutual exclusion violations in all
-// measurements.
+// overlaps returns the number of mutual exclusion violations in all measurements.
 func (r comparison) overlaps() (n int) {
 	for _, t := range slices.Concat(r.Measurements, r.OtherPool) {
 		if t.Figures != nil {

@@ -23,7 +23,7 @@ const recheckTimeout = 500 * time.Millisecond
 // reply, and empty if it refused the command.
 type serverInfo map[string]string
 
-// readInfo queries the sections in order.
+// readInfo returns the fields of the given INFO sections, which it queries in order.
 func readInfo(ctx context.Context, d nodes.Direct, sections ...string) serverInfo {
 	info := serverInfo{}
 	for _, section := range sections {
@@ -54,7 +54,8 @@ func (m meter) readServers(ctx context.Context, read func(ctx context.Context, i
 
 // serversBefore returns the servers' counters at the start of a measured period.
 func (m meter) serversBefore(ctx context.Context) []serverInfo {
-	// Connect first, so that no counter grows stale during the wait for a hung server.
+	// Connect to all servers before reading any counter. Otherwise the counters of the healthy
+	// servers would grow stale while a hung server is awaited.
 	identities := m.readServers(ctx, func(ctx context.Context, i int) serverInfo {
 		return readInfo(ctx, m.servers[i], "server")
 	})
@@ -78,8 +79,8 @@ func (m meter) serversAfter(ctx context.Context) []serverInfo {
 	})
 }
 
-// countOwnQuery adds the cost of the query that returned info, which the server
-// counts only after replying.
+// countOwnQuery adds the INFO command and its reply to the counters in info. The server counts them
+// only after replying, so they would otherwise be charged to the measurement.
 func (info serverInfo) countOwnQuery() {
 	var size int64
 	for name, value := range info {
@@ -101,9 +102,9 @@ func (info serverInfo) counter(name string) float64 {
 	return n
 }
 
-// growth returns the total increase of the named counters. It omits servers that
-// replied neither time. It returns unknown if nothing increased, or if the total
-// would miss some work: a server replied only once, restarted, or lacks a counter.
+// growth returns the total increase of the named counters on all servers, except those that replied
+// neither time. It returns unknown if nothing increased, or if the total would miss some work: a
+// server replied only once, restarted, or lacks a counter.
 func growth(from, to []serverInfo, names ...string) float64 {
 	var total float64
 	for i := range from {

@@ -12,23 +12,23 @@ import (
 
 // A strictCost compares quorumlock-strict with quorumlock in one scenario.
 type strictCost struct {
-	Scene  string                 `json:"scene"`
-	Title  string                 `json:"title"`
-	Ratios map[string]pairedRatio `json:"ratios"` // keyed by the names in strictMetrics
+	Scene  string                 `json:"scene"`  // name of the scenario
+	Title  string                 `json:"title"`  // its display name
+	Ratios map[string]pairedRatio `json:"ratios"` // strict to default, keyed by the names in strictMetrics
 }
 
 // A pairedRatio is the median of per-repetition ratios. Low and High bound its 95%
 // confidence interval, and are omitted if there are too few repetitions.
 type pairedRatio struct {
 	Median float64 `json:"median"`
-	Low    float64 `json:"low,omitempty"`
-	High   float64 `json:"high,omitempty"`
+	Low    float64 `json:"low,omitempty"`  // lower bound of the 95% confidence interval; 0 if unknown
+	High   float64 `json:"high,omitempty"` // its upper bound; 0 if unknown
 }
 
 // strictMetrics lists the compared metrics as {heading, name}.
 var strictMetrics = [][2]string{{"cycles/s", "cycles_per_s"}, {"client CPU", "client_cpu_us"}, {"server CPU", "server_cpu_us"}}
 
-// strictCosts returns an entry for each scenario in which both locks were measured.
+// strictCosts returns an entry for each scenario that measured quorumlock with and without Strict.
 func (all measurements) strictCosts(scenes []sceneResult) (costs []strictCost) {
 	for _, sc := range scenes {
 		c := strictCost{Scene: sc.Name, Title: sc.Title, Ratios: map[string]pairedRatio{}}

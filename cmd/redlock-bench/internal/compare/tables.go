@@ -12,18 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// A chapter defines the report section for one mode. Chapters are loaded from
-// pages/tables.json.
+// A chapter defines the report section for one mode. Chapters are loaded from pages/tables.json.
 type chapter struct {
 	Mode, Title string
 	Tables      [][][2]string // for each table, its columns as {heading, name passed to row.cell}
 	Subtitles   []string      // one per table, or none
-	Notes       []string
-	Bars        string // metric to show as a bar chart; "" for none
+	Notes       []string      // printed below the last table
+	Bars        string        // metric to show as a bar chart; "" for none
 }
 
-// fromPages decodes an embedded JSON file in the pages directory. It panics on
-// error.
+// fromPages decodes an embedded JSON file in the pages directory. It panics on error.
 func fromPages[T any](name string) (data T) {
 	text, err := pages.ReadFile("pages/" + name)
 	if err == nil {
@@ -133,8 +131,7 @@ func (r row) cell(column string, sc sceneResult, c comparison) string {
 // integerMetrics lists the metrics that are whole numbers in each run.
 var integerMetrics = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases", "max_overtaken"}
 
-// formatMetric formats v in the unit implied by the metric's name. It returns
-// cli.NoValue if v is nil.
+// formatMetric formats v in the unit implied by the metric's name, or as cli.NoValue if v is nil.
 func formatMetric(metric string, v *float64) string {
 	ends := func(with string) bool { return strings.HasSuffix(metric, with) }
 	switch {
@@ -158,8 +155,7 @@ func formatMetric(metric string, v *float64) string {
 	return cli.FormatNumber(*v)
 }
 
-// problems describes the failures in the row's runs, or returns "" if there
-// were none.
+// problems describes the failures in the row's runs, or returns "" if there were none.
 func (r row) problems() string {
 	var what []string
 	say := func(n int, format string) {
@@ -193,8 +189,7 @@ func (r comparison) chapters() []chapter {
 	return slices.DeleteFunc(fromPages[[]chapter]("tables.json"), func(ch chapter) bool { return len(r.scenesOf(ch.Mode)) == 0 })
 }
 
-// contestants returns a table of each library's version, settings and
-// guarantees.
+// contestants returns a table of each library's version, settings and guarantees.
 func (r comparison) contestants() output.Table {
 	t := output.Table{Title: "Libraries and settings", TextColumns: 4, Width: 23, Head: []string{"lock", "settings", "provides", "does not provide"}}
 	for _, c := range r.Libraries {
@@ -210,8 +205,7 @@ func (r comparison) method() string {
 		s.Count, r.Server, s.Nodes, cli.Plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))
 }
 
-// About returns lines that describe the servers, the method and the machine's
-// background load.
+// About returns lines that describe the servers, the method and the machine's background load.
 func (r comparison) About() []string {
 	lines := []string{r.method() + " Values are medians; × is the median of the per-repetition ratios."}
 	if len(r.OtherPool) > 0 {

@@ -24,8 +24,8 @@ const (
 	hangSettleTime = time.Second
 )
 
-// waiting returns the scenarios in which clients take turns with one key. Those with
-// one client are the reference for the utilization of the others.
+// waiting returns the scenarios in which clients take turns with one key. Those with one client are
+// the reference for the others' utilization, the share of the time in which the key is held.
 func (s compareSettings) waiting() (all []scenario) {
 	const rtt = 2 * time.Millisecond
 	for _, w := range []struct {
@@ -65,6 +65,7 @@ func (s compareSettings) waiting() (all []scenario) {
 	return all
 }
 
+// waitingName returns the name of the waiting scenario with these parameters.
 func waitingName(lockers, workers, stopped int, rtt time.Duration) string {
 	name := fmt.Sprintf("waiting lockers=%d c=%d", lockers, workers)
 	if stopped > 0 {
@@ -76,8 +77,8 @@ func waitingName(lockers, workers, stopped int, rtt time.Duration) string {
 	return name
 }
 
-// awaitFirstRound waits until every worker has finished a cycle, or for firstRoundLimit.
-// The workers start at the same moment, so their first calls have no order to keep.
+// awaitFirstRound waits until every worker has finished a cycle, or for firstRoundLimit. That keeps
+// the first calls out of the measurement: they start together, so they have no order of arrival.
 func awaitFirstRound(ctx context.Context, c *load.Pool) {
 	for end := c.Now() + firstRoundLimit; c.Now() < end && ctx.Err() == nil; c.Sleep(20 * time.Millisecond) {
 		served := make(map[int]bool)

@@ -16,12 +16,11 @@ import (
 // referenceCycles is the number of uncontended cycles that the wakeup mode times.
 const referenceCycles = 200
 
-// referenceLimit ends those cycles early, because a library may wait for a hung node
-// in each.
+// referenceLimit limits the time for the referenceCycles, each of which may wait for a hung node.
 const referenceLimit = 10 * time.Second
 
-// wakeUp returns the scenario in which one client waits for another. The hold is long
-// enough for a client that polls to reach its longest pause.
+// wakeUp returns the scenario in which one client waits for another. The hold is long enough for a
+// client that polls to reach its longest interval between polls.
 func (s compareSettings) wakeUp() []scenario {
 	hold := time.Second
 	if s.quick {
