@@ -186,7 +186,8 @@ func (s compareSettings) faults() (all []scenario) {
 		}
 		all = append(all, scenario{
 			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: standardWorkers,
-			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.selectLibraries(modeFault, func(l peer.Library) bool { return !l.Single }),
+			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length,
+			subjects: s.selectLibraries(modeFault, func(l peer.Library) bool { return !l.Single }),
 		})
 	}
 	return all
@@ -202,7 +203,8 @@ func (s compareSettings) alive() (all []scenario) {
 		all = append(all, scenario{
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
 			// Wait for the first renewal of the last lease, then measure two renewals of each.
-			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.selectLibraries(modeAlive, func(l peer.Library) bool { return l.Renews }),
+			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30,
+			subjects: s.selectLibraries(modeAlive, func(l peer.Library) bool { return l.Renews }),
 		})
 	}
 	return all

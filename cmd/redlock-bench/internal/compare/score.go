@@ -149,7 +149,10 @@ func ratios(mine, theirs map[int]map[string]float64, metric string) (values []fl
 // score summarizes the measurements by scenario and library. It omits scenarios that did not run.
 func (s compareSettings) score(all measurements) (results []sceneResult) {
 	for _, sc := range s.scenarios() {
-		r := sceneResult{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
+		r := sceneResult{
+			Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers,
+			Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt),
+		}
 		for _, who := range sc.subjects {
 			row := all.row(sc.Name, who)
 			if sc.Mode == modeUncontended {

@@ -129,7 +129,10 @@ func (r row) cell(column string, sc sceneResult, c comparison) string {
 }
 
 // integerMetrics lists the metrics that are whole numbers in each run.
-var integerMetrics = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases", "max_overtaken"}
+var integerMetrics = []string{
+	"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases",
+	"max_overtaken",
+}
 
 // formatMetric formats v in the unit implied by the metric's name, or as cli.NoValue if v is nil.
 func formatMetric(metric string, v *float64) string {

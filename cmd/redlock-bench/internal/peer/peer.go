@@ -117,7 +117,10 @@ func Version(module string) string {
 }
 
 // All lists the supported libraries, starting with quorumlock.
-var All = []Library{quorumlockLibrary, fencedLibrary, strictLibrary, fairLibrary, singleNodeLibrary, redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary, rueidisDefaultLibrary}
+var All = []Library{
+	quorumlockLibrary, fencedLibrary, strictLibrary, fairLibrary, singleNodeLibrary,
+	redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary, rueidisDefaultLibrary,
+}
 
 // Named returns the entry of [All] with the given name and reports whether it exists.
 func Named(name string) (Library, bool) {

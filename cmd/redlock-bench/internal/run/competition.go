@@ -81,7 +81,9 @@ func (s session) compete(ctx context.Context, on testbed, found []cluster.NodeSt
 	held, failures := on.DeleteLocks(context.WithoutCancel(ctx), found, on.prefix, l.Keys(0))
 
 	v := pool.History().Judge()
-	r.Competition = &reportCompetition{Clients: countCompetingLockers(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered)}
+	r.Competition = &reportCompetition{
+		Clients: countCompetingLockers(pool), Holds: v.Holds, Overlaps: len(v.Overlaps), FenceFaults: len(v.Misordered),
+	}
 	r.Check.Faults = append(r.Check.Faults, v.Faults()...)
 	for _, err := range failures {
 		r.Competition.NotCleaned = append(r.Competition.NotCleaned, err.Error())
