@@ -19,8 +19,8 @@ type batch struct {
 	load     int // number of calls in all outstanding batches at sentAt
 
 	overlaps bool // serve may build further batches while this one is outstanding
-	follows  bool // the batch is a follower: it is sent because earlier ones are late
-	nudges   bool // it is a follower without calls; see Nudge
+	extra    bool // the batch is an extra batch: it is sent because earlier ones are late
+	nudges   bool // it is an extra batch without calls; see Nudge
 }
 
 // batchPool holds empty batches, so that their buffers are reused.
@@ -41,7 +41,7 @@ func (b *batch) reset() {
 	clear(b.requests)
 	clear(b.ops)
 	b.requests, b.ops, b.sent = b.requests[:0], b.ops[:0], b.sent[:0]
-	b.follows, b.nudges = false, false
+	b.extra, b.nudges = false, false
 }
 
 // hasWork reports whether calls or cleanup releases are waiting to be sent. l.mu must be held.
@@ -67,7 +67,7 @@ func (l *Lane) oldestBatchAge(now clock.Instant) time.Duration {
 }
 
 // fillBatch builds the next batch in f from the cleanup releases that are
-// due, followed by the queued calls that fit. A follower may become a nudge instead.
+// due, followed by the queued calls that fit. An extra batch may become a nudge instead.
 func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	conn.Gather()
 	now := l.Clock.Now()
@@ -76,8 +76,8 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	room := l.room()
-	if b.follows {
-		room = l.followerRoom(now)
+	if b.extra {
+		room = l.extraBatchRoom(now)
 		if room == 0 {
 			return
 		}
@@ -134,19 +134,19 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 // l.mu must be held.
 func (l *Lane) beginBatch(b *batch, now clock.Instant) {
 	b.sentAt, b.load = now, l.requestsInFlight
-	b.overlaps = l.distance.far || b.follows
-	if b.overlaps { // otherwise its keys matter only if it gets a follower
+	b.overlaps = l.distance.far || b.extra
+	if b.overlaps { // otherwise its keys matter only if it gets an extra batch
 		l.markBusy(b)
 	}
-	if b.follows {
-		l.followers++
+	if b.extra {
+		l.extraBatches++
 	}
 	l.batches = append(l.batches, b)
 	if l.unwatched {
 		l.unwatched = false
 		l.wakeStallWatcher()
 	}
-	l.wakeFollower()
+	l.wakeExtraSender()
 }
 
 // markBusy keeps the keys of f out of other batches until f has ended. l.mu must be held.
@@ -171,8 +171,8 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	}
 	l.batches = slices.DeleteFunc(l.batches, func(other *batch) bool { return other == b })
 	l.requestsInFlight -= len(b.requests)
-	if b.follows {
-		l.followers--
+	if b.extra {
+		l.extraBatches--
 	}
 	if err == nil {
 		l.served, l.repliedAt = true, at
@@ -192,7 +192,7 @@ func (l *Lane) finishBatch(b *batch, err error) {
 			completed = append(completed, req)
 		}
 	}
-	l.wakeFollower()
+	l.wakeExtraSender()
 	hasWork := l.closing || l.hasWork()
 	l.mu.Unlock()
 	deliverReplies(completed, nil, now)

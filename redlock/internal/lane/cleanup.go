@@ -31,7 +31,7 @@ func (l *Lane) scheduleCleanup(ts *TokenState, at time.Duration) {
 	if !ts.inCleanup {
 		ts.inCleanup, ts.tries, ts.retryAt = true, 0, 0
 		l.cleanup = append(l.cleanup, ts)
-		l.wakeFollower()
+		l.wakeExtraSender()
 	}
 }
 

@@ -39,7 +39,7 @@ func (d *distance) observe(latency time.Duration, operations int) {
 	}
 }
 
-// batchLimit returns how many batches may be outstanding, not counting followers.
+// batchLimit returns how many batches may be outstanding, not counting extra batches.
 func (d *distance) batchLimit() int {
 	if !d.far {
 		return 1

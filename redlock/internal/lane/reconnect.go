@@ -210,7 +210,7 @@ func (l *Lane) wakeStallWatcher() { wakeup.Signal(l.stallWake) }
 //
 // A reply is overdue after half of the callers' node timeout or after the
 // duration usual, whichever is longer. Until the connection has completed a
-// batch, it is kept for at least BarredPause, because the node may just be slow. If followers
+// batch, it is kept for at least BarredPause, because the node may just be slow. If extra batches
 // have raised the load above MaxBatchSize, the time counts from the latest reply: on a node with
 // little throughput, a batch also waits for those before it, and resends would add to the load.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
@@ -232,8 +232,8 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
 	silence := now.Lower(oldest)
-	followed := l.followers > 0 || !l.distance.far // a nearby node has no other source of load
-	if followed && l.batches[0].load > MaxBatchSize {
+	loadMayBeExtra := l.extraBatches > 0 || !l.distance.far // a nearby node has no other source of load
+	if loadMayBeExtra && l.batches[0].load > MaxBatchSize {
 		silence = min(silence, l.sinceStart(now)-l.repliedAt)
 	}
 	return oldest, min(limit-silence, usual)

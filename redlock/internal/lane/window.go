@@ -6,7 +6,7 @@ import "time"
 const windowGain = 1.25
 
 // A window decides, from the latencies on a connection, up to how many outstanding operations
-// followers may be sent. More of them help if the node's delay is in the path. If its
+// extra batches may be sent. More of them help if the node's delay is in the path. If its
 // throughput is the limit, they only wait where they can no longer be withdrawn.
 type window struct {
 	unloaded time.Duration // the latency with at most MaxBatchSize operations outstanding

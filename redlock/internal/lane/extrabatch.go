@@ -10,7 +10,7 @@ import (
 )
 
 // Pipelines reports whether conn declares that it can send a further batch at once. Only
-// then does it get a follower. Custom nodes do not, because their Send may be serial.
+// then does it get an extra batch. Custom nodes do not, because their Send may be serial.
 func Pipelines(conn node.Conn) bool {
 	p, ok := conn.(optional.Pipeliner)
 	return ok && p.Pipelines()
@@ -28,59 +28,59 @@ func Nudge(ctx context.Context, conn node.Conn) error {
 	return conn.Send(ctx, nil)
 }
 
-// sendFollowers builds followers while serve waits for a late batch, and passes them to
+// sendExtraBatches builds extra batches while serve waits for a late batch, and passes them to
 // send, which must not block. It returns when ctx is done.
-func (l *Lane) sendFollowers(ctx context.Context, conn node.Conn, send func(*batch)) {
+func (l *Lane) sendExtraBatches(ctx context.Context, conn node.Conn, send func(*batch)) {
 	timer := l.Clock.NewTimer(IdlePing)
 	timer.Stop() // until the lane is blocked
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		conn.Gather()
-		left, needed := l.untilFollower()
+		left, needed := l.untilExtraBatch()
 		if needed && left <= 0 {
-			l.sendFollower(conn, send)
-			left = minFollowerGap
+			l.sendExtraBatch(conn, send)
+			left = minExtraInterval
 		}
 		if needed {
 			timer.Reset(left)
 		}
 		select {
 		case <-timer.C():
-		case <-l.followWake:
+		case <-l.extraWake:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// untilFollower returns the delay until a follower is due. If none is needed,
-// sendFollowers must sleep until wakeFollower is called.
-func (l *Lane) untilFollower() (left time.Duration, needed bool) {
+// untilExtraBatch returns the delay until an extra batch is due. If none is needed,
+// sendExtraBatches must sleep until wakeExtraSender is called.
+func (l *Lane) untilExtraBatch() (left time.Duration, needed bool) {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unfollowed = !l.needsFollower(now)
-	if l.unfollowed {
+	l.extraSenderAsleep = !l.needsExtraBatch(now)
+	if l.extraSenderAsleep {
 		return 0, false
 	}
-	return l.followerGap(now), true
+	return l.extraBatchDelay(now), true
 }
 
-// wakeFollower wakes sendFollowers if the lane is blocked. Waking it for every batch would
+// wakeExtraSender wakes sendExtraBatches if the lane is blocked. Waking it for every batch would
 // waste the CPU time of a lightly loaded client. l.mu must be held.
-func (l *Lane) wakeFollower() {
-	if l.unfollowed && l.isBlocked() {
-		l.unfollowed = false
-		wakeup.Signal(l.followWake)
+func (l *Lane) wakeExtraSender() {
+	if l.extraSenderAsleep && l.isBlocked() {
+		l.extraSenderAsleep = false
+		wakeup.Signal(l.extraWake)
 	}
 }
 
-// sendFollower passes a follower to send, unless none may be sent now.
-func (l *Lane) sendFollower(conn node.Conn, send func(*batch)) {
+// sendExtraBatch passes an extra batch to send, unless none may be sent now.
+func (l *Lane) sendExtraBatch(conn node.Conn, send func(*batch)) {
 	if !Pipelines(conn) {
 		return
 	}
 	b := batchPool.Get().(*batch)
-	b.follows = true
+	b.extra = true
 	l.fillBatch(conn, b)
 	if len(b.requests) == 0 && !b.nudges {
 		b.reset()

@@ -40,8 +40,8 @@ func TestNodeThatBecomesSlowTakesOneRoundTrip(t *testing.T) {
 	}
 }
 
-// A health check makes TCP repeat a lost packet. So would a call, but it cannot be withdrawn.
-func TestOnlyHealthChecksFollowUnexpectedlyLateBatch(t *testing.T) {
+// A health check makes TCP repeat a lost packet. So would a request, but it cannot be withdrawn.
+func TestUnexpectedlySlowBatchGetsOnlyNudges(t *testing.T) {
 	for custom, want := range map[bool][]int{false: {1, 2, 3, 4, 4, 4}, true: {1, 1, 1, 1, 1, 1}} {
 		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -78,7 +78,7 @@ func TestOnlyHealthChecksFollowUnexpectedlyLateBatch(t *testing.T) {
 	}
 }
 
-func TestNothingFollowsAfterNodeTimeout(t *testing.T) {
+func TestNoExtraBatchAfterNodeTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -94,7 +94,7 @@ func TestNothingFollowsAfterNodeTimeout(t *testing.T) {
 	})
 }
 
-func TestCallsThatFollowDoNotDelayOthers(t *testing.T) {
+func TestExtraBatchesDoNotDelayOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const lag = 12 * time.Millisecond
 		mem, nodes := memNodes(1)
@@ -111,7 +111,7 @@ func TestCallsThatFollowDoNotDelayOthers(t *testing.T) {
 type pipelinedNode struct {
 	grantingNode
 	send    func(batch []*Op) error
-	writing atomic.Bool // its connections decline further batches
+	writing atomic.Bool // its connections decline extra batches
 	conns   atomic.Int32
 }
 
@@ -153,7 +153,7 @@ func newMeteredLocker(t *testing.T, delay func(batch []*Op) time.Duration) (l *L
 
 func TestBatchesToSlowNodeHaveBoundedRate(t *testing.T) {
 	for latency, gap := range map[time.Duration]time.Duration{
-		10 * time.Millisecond:  10 * time.Millisecond, // further batches would save too little
+		10 * time.Millisecond:  10 * time.Millisecond, // extra batches would save too little
 		40 * time.Millisecond:  5 * time.Millisecond,
 		160 * time.Millisecond: 10 * time.Millisecond,
 	} {
@@ -167,7 +167,7 @@ func TestBatchesToSlowNodeHaveBoundedRate(t *testing.T) {
 	}
 }
 
-func TestNoCallFollowsUnfinishedWrite(t *testing.T) {
+func TestNoExtraBatchDuringUnfinishedWrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, n, load := newMeteredLocker(t, func([]*Op) time.Duration { return 40 * time.Millisecond })
 		n.writing.Store(true)
@@ -224,8 +224,8 @@ func TestConnectionThatDegradesIsReplaced(t *testing.T) {
 	})
 }
 
-// Such calls would fail anyway, and hold up later ones once the node recovers.
-func TestNoCallFollowsOnNodeThatIsTooSlow(t *testing.T) {
+// Such requests would fail anyway, and hold up later ones once the node recovers.
+func TestNoExtraRequestsToNodeThatIsTooSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
