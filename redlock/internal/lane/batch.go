@@ -114,7 +114,7 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 			req.state = sent
 			l.waiters.forget(req.Op)
 			if req.TokenState != nil {
-				req.TokenState.recordSend(req.Op, l.link, at)
+				req.TokenState.recordSend(req.Op, l.connStatus, at)
 			}
 			l.filling = append(l.filling, req)
 		}
@@ -222,7 +222,7 @@ func (l *Lane) finishRequest(req *Request, reply *node.Reply, connFailed bool, a
 	}
 	ts.recordReply(req.Op, reply, cutOff, at)
 	if reply.Vote == quorum.Granted && req.Op.Kind != node.OpRelease {
-		ts.confirmed = l.link.server
+		ts.confirmed = l.connStatus.server
 	}
 	switch {
 	case req.cleanup:

@@ -138,7 +138,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 		l.state = reconnecting // the batches below may carry calls, whose replies must count
 	}
 	restarted := l.lastPeer.RunID != peer.RunID
-	l.replaceLink(previous, restarted, now)
+	l.replaceConnStatus(previous, restarted, now)
 	l.distance = distance{roundTrip: peer.RoundTrip, far: peer.RoundTrip >= farLatency}
 	l.window = window{}
 	l.latency.Store(int64(peer.RoundTrip))

@@ -247,17 +247,17 @@ func (l *Lane) hasBatchSentBy(sentAt clock.Instant) bool {
 	return l.inFlight() && sentAt.Lower(l.batches[0].sentAt) >= 0
 }
 
-// replaceLink records whether the previous connection's commands may still run,
+// replaceConnStatus records whether the previous connection's commands may still run,
 // creates the link for the new connection, and makes all cleanup releases due
 // immediately. l.mu must be held.
-func (l *Lane) replaceLink(previous fate, restarted bool, now clock.Instant) {
-	l.link.fate, l.link.since = previous, l.sinceStart(now)
-	reached := l.link.server
+func (l *Lane) replaceConnStatus(previous fate, restarted bool, now clock.Instant) {
+	l.connStatus.fate, l.connStatus.since = previous, l.sinceStart(now)
+	reached := l.connStatus.server
 	if restarted && previous == killed {
 		reached.ended = true // the restart also closed connections that could not be killed
 		reached = &server{}
 	}
-	l.link = &link{server: reached}
+	l.connStatus = &connStatus{server: reached}
 	for _, ts := range l.cleanup {
 		ts.retryAt = 0
 	}

@@ -19,9 +19,9 @@ import (
 type TokenState struct {
 	acquire *Request // the call that sets the key: the original, or the latest restore
 
-	// acquireLink is the connection on which an unanswered acquire was sent, or nil.
-	// extendLink is the same for an unanswered extend.
-	acquireLink, extendLink *link
+	// acquireConn is the connection on which an unanswered acquire was sent, or nil.
+	// extendConn is the same for an unanswered extend.
+	acquireConn, extendConn *connStatus
 
 	confirmed *server // the process that last confirmed the key, or nil if none has since the latest restore
 
@@ -48,9 +48,9 @@ const (
 	gone                        // the node has confirmed that it does not have the key
 )
 
-// A link records whether commands sent on a connection may still run. A TokenState
+// A connStatus records whether commands sent on a connection may still run. A TokenState
 // refers to it when an operation got no reply on that connection.
-type link struct {
+type connStatus struct {
 	fate   fate
 	since  time.Duration // when the fate was determined
 	server *server
@@ -70,13 +70,13 @@ const (
 // connections.
 type server struct{ ended bool }
 
-// mayAct reports whether commands sent on l may still be executed. l may be
+// mayExecute reports whether commands sent on l may still be executed. l may be
 // nil.
-func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.ended }
+func (l *connStatus) mayExecute() bool { return l != nil && l.fate != killed && !l.server.ended }
 
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
-func (ts *TokenState) maySetLater() bool { return ts.acquireLink.mayAct() }
+func (ts *TokenState) maySetLater() bool { return ts.acquireConn.mayExecute() }
 
 // isSettled reports whether no request that sets the key is queued, in flight or
 // may still be executed.
@@ -88,12 +88,12 @@ func (ts *TokenState) isSettled() bool {
 // because it got no reply on a connection that could not be killed. The release
 // must then be repeated.
 func (ts *TokenState) mayOutliveRelease() bool {
-	return ts.maySetLater() && ts.acquireLink.fate == unkillable
+	return ts.maySetLater() && ts.acquireConn.fate == unkillable
 }
 
 // isUnread reports whether the node may have yet to read the acquire: it is in
 // flight, or got no reply on a connection that has not been killed or replaced.
-func (ts *TokenState) isUnread() bool { return ts.maySetLater() && ts.acquireLink.fate == open }
+func (ts *TokenState) isUnread() bool { return ts.maySetLater() && ts.acquireConn.fate == open }
 
 // expiresSoon reports whether the node may have the key, but for less than half of its TTL.
 func (ts *TokenState) expiresSoon(now time.Duration) bool {
@@ -105,7 +105,7 @@ func (ts *TokenState) expiresSoon(now time.Duration) bool {
 // does not hold while isUnread reports true.
 func (ts *TokenState) latestExpiry(d clock.Drift) time.Duration {
 	since, ttl := ts.since, ts.maxLifetime()
-	for _, l := range []*link{ts.acquireLink, ts.extendLink} {
+	for _, l := range []*connStatus{ts.acquireConn, ts.extendConn} {
 		if l != nil {
 			since = max(since, l.since)
 		}
@@ -117,22 +117,22 @@ func (ts *TokenState) latestExpiry(d clock.Drift) time.Duration {
 // pending extend doubles it, because the extend could run just before the key
 // expires.
 func (ts *TokenState) maxLifetime() time.Duration {
-	if ts.extendLink.mayAct() {
+	if ts.extendConn.mayExecute() {
 		return 2 * ts.ttl
 	}
 	return ts.ttl
 }
 
 // recordSend records that op is being sent on the given connection.
-func (ts *TokenState) recordSend(op *node.Op, on *link, now time.Duration) {
+func (ts *TokenState) recordSend(op *node.Op, on *connStatus, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
-		ts.presence, ts.acquireLink, ts.since = maybeSet, on, now
+		ts.presence, ts.acquireConn, ts.since = maybeSet, on, now
 	case node.OpExtend:
-		if ts.extendLink.mayAct() && ts.extendLink.fate == unkillable {
+		if ts.extendConn.mayExecute() && ts.extendConn.fate == unkillable {
 			break // keep tracking the earlier extend, which may run after this one
 		}
-		ts.extendLink = on
+		ts.extendConn = on
 	default:
 		return
 	}
@@ -153,12 +153,12 @@ func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, n
 	}
 	switch {
 	case op.Kind == node.OpExtend:
-		if ts.extendLink != nil && ts.extendLink.fate == open {
-			ts.extendLink = nil
+		if ts.extendConn != nil && ts.extendConn.fate == open {
+			ts.extendConn = nil
 		}
 		ts.since = now
 	case setsToken(op):
-		ts.acquireLink = nil
+		ts.acquireConn = nil
 		ts.since = now
 		if reply.Nothing {
 			ts.presence = neverSet

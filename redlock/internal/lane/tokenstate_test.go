@@ -18,76 +18,76 @@ func TestTokenStateTransitions(t *testing.T) {
 	granted, denied := &node.Reply{Vote: quorum.Granted}, &node.Reply{Vote: quorum.Denied}
 	nothing, unknown := &node.Reply{Vote: quorum.Unknown, Nothing: true}, &node.Reply{Vote: quorum.Unknown}
 	for name, c := range map[string]struct {
-		happens func(ts *TokenState, on *link)
+		happens func(ts *TokenState, on *connStatus)
 		state   keyPresence
 		mayCome bool // expected result of maySetLater
 		lingers bool // expected result of mayOutliveRelease
 		ends    time.Duration
 	}{
-		"unused": {func(ts *TokenState, on *link) {}, neverSet, false, false, 0},
-		"sent":   {func(ts *TokenState, on *link) { ts.recordSend(acquire, on, 1) }, maybeSet, true, false, 1 + minute},
-		"granted": {func(ts *TokenState, on *link) {
+		"unused": {func(ts *TokenState, on *connStatus) {}, neverSet, false, false, 0},
+		"sent":   {func(ts *TokenState, on *connStatus) { ts.recordSend(acquire, on, 1) }, maybeSet, true, false, 1 + minute},
+		"granted": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 		}, maybeSet, false, false, 5 + minute},
-		"denied": {func(ts *TokenState, on *link) {
+		"denied": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, denied, false, 5)
 		}, gone, false, false, 5 + minute},
-		"rejected": {func(ts *TokenState, on *link) {
+		"rejected": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, nothing, false, 5)
 		}, neverSet, false, false, 5 + minute},
-		"an error": {func(ts *TokenState, on *link) {
+		"an error": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, false, 5)
 		}, maybeSet, false, false, 5 + minute},
-		"connection lost": {func(ts *TokenState, on *link) {
+		"connection lost": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, true, 5)
 		}, maybeSet, true, false, 1 + minute},
-		"connection lost, and killed": {func(ts *TokenState, on *link) {
+		"connection lost, and killed": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = killed, 9
 		}, maybeSet, false, false, 9 + minute},
-		"connection lost, and unkillable": {func(ts *TokenState, on *link) {
+		"connection lost, and unkillable": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = unkillable, 9
 		}, maybeSet, true, true, 9 + minute},
-		"unkillable until the node restarted": {func(ts *TokenState, on *link) {
+		"unkillable until the node restarted": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since, on.server.ended = unkillable, 9, true
 		}, maybeSet, false, false, 9 + minute},
-		"answered, then unkillable": {func(ts *TokenState, on *link) {
+		"answered, then unkillable": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 			on.fate, on.since = unkillable, 9
 		}, maybeSet, false, false, 5 + minute},
-		"extended": {func(ts *TokenState, on *link) {
+		"extended": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 			ts.recordSend(extend, on, 6)
 			ts.recordReply(extend, granted, false, 8)
 		}, maybeSet, false, false, 8 + 2*minute},
-		"extend pending": {func(ts *TokenState, on *link) {
+		"extend pending": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 			ts.recordSend(extend, on, 6)
 		}, maybeSet, false, false, 5 + 4*minute},
-		"released": {func(ts *TokenState, on *link) {
+		"released": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 			ts.recordReply(release, denied, false, 8)
 		}, gone, false, false, 5 + minute},
-		"release outcome unknown": {func(ts *TokenState, on *link) {
+		"release outcome unknown": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, granted, false, 5)
 			ts.recordReply(release, unknown, false, 8)
 		}, maybeSet, false, false, 5 + minute},
-		"released before its acquire": {func(ts *TokenState, on *link) {
+		"released before its acquire": {func(ts *TokenState, on *connStatus) {
 			ts.recordSend(acquire, on, 1)
 			ts.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = unkillable, 9
@@ -95,7 +95,7 @@ func TestTokenStateTransitions(t *testing.T) {
 		}, maybeSet, true, true, 9 + minute},
 	} {
 		var g TokenState
-		c.happens(&g, &link{server: &server{}})
+		c.happens(&g, &connStatus{server: &server{}})
 		if g.presence != c.state || g.maySetLater() != c.mayCome || g.mayOutliveRelease() != c.lingers {
 			t.Errorf("%s: got state %d, maySetLater %v, mayOutliveRelease %v; want %d, %v, %v", name, g.presence, g.maySetLater(), g.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
 		}
@@ -110,17 +110,17 @@ func TestTokenStateTransitions(t *testing.T) {
 func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
 		before      requestState
-		acquireLink *link
+		acquireLink *connStatus
 		reason      error
 		want        bool
 	}{
 		"queued":                     {before: queued},
-		"sent":                       {before: sent, acquireLink: &link{server: &server{}}},
+		"sent":                       {before: sent, acquireLink: &connStatus{server: &server{}}},
 		"answered":                   {before: answered, want: true},
 		"never sent":                 {before: unsent, want: true},
-		"connection lost":            {before: answered, acquireLink: &link{server: &server{}}},
-		"connection lost and killed": {before: answered, acquireLink: &link{fate: killed, server: &server{}}, want: true},
-		"unkillable":                 {before: answered, acquireLink: &link{fate: unkillable, server: &server{}}},
+		"connection lost":            {before: answered, acquireLink: &connStatus{server: &server{}}},
+		"connection lost and killed": {before: answered, acquireLink: &connStatus{fate: killed, server: &server{}}, want: true},
+		"unkillable":                 {before: answered, acquireLink: &connStatus{fate: unkillable, server: &server{}}},
 		"down":                       {before: answered, reason: errors.New("refused")},
 	} {
 		l := New(nil, Config{Clock: clock.System{}, RejectAfter: time.Hour})
@@ -128,7 +128,7 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		if c.reason != nil {
 			l.state = down
 		}
-		ts := &TokenState{acquire: &Request{state: c.before}, acquireLink: c.acquireLink}
+		ts := &TokenState{acquire: &Request{state: c.before}, acquireConn: c.acquireLink}
 		got := l.Restore(&Request{Op: &node.Op{Kind: node.OpAcquire}, TokenState: ts}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
 			t.Errorf("%s: Restore = %v with %d calls queued, want %v", name, got, len(l.queue), c.want)
@@ -141,7 +141,7 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 func TestRejectedResendStillNeedsRelease(t *testing.T) {
 	g := TokenState{}
 	op := node.Op{Kind: node.OpAcquire, TTL: time.Second}
-	g.recordSend(&op, &link{fate: killed, server: &server{}}, 0)
+	g.recordSend(&op, &connStatus{fate: killed, server: &server{}}, 0)
 	reply := node.Reply{Vote: quorum.Unknown, Err: errors.New("OOM"), Nothing: true}
 	adjustResentReply(&op, &reply)
 	g.recordReply(&op, &reply, false, 0)
