@@ -142,8 +142,8 @@ func (l *Lane) beginBatch(b *batch, now clock.Instant) {
 		l.extraBatches++
 	}
 	l.batches = append(l.batches, b)
-	if l.unwatched {
-		l.unwatched = false
+	if l.stallWatcherAsleep {
+		l.stallWatcherAsleep = false
 		l.wakeStallWatcher()
 	}
 	l.wakeExtraSender()

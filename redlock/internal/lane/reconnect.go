@@ -217,8 +217,8 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unwatched = !l.inFlight()
-	if l.unwatched {
+	l.stallWatcherAsleep = !l.inFlight()
+	if l.stallWatcherAsleep {
 		return clock.Instant{}, 0
 	}
 	oldest = l.batches[0].sentAt
