@@ -86,7 +86,7 @@ func (l *Lane) dropExpired(at time.Duration) {
 			return false
 		}
 		if unread {
-			l.forgotten = append(l.forgotten, ts)
+			l.unreleasedAtClose = append(l.unreleasedAtClose, ts)
 		}
 		ts.inCleanup = false
 		return true

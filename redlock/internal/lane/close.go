@@ -63,7 +63,7 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	for _, b := range l.batches {
 		requests = append(requests, b.requests...)
 	}
-	grants := slices.Concat(l.cleanup, l.forgotten)
+	grants := slices.Concat(l.cleanup, l.unreleasedAtClose)
 	for _, req := range requests {
 		if ts := req.TokenState; ts != nil && (req.Op.Kind == node.OpRelease || ts.unwanted) {
 			grants = append(grants, ts)
