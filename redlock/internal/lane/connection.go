@@ -216,7 +216,7 @@ func (l *Lane) markConnected() {
 // both results are zero, so that Run connects again at once:
 //   - The lane was working, and this is not the second or a later short-lived
 //     connection in a row. It enters state reconnecting.
-//   - A retry was requested during the attempt, and the failure sets l.failsFast.
+//   - A retry was requested during the attempt, and the failure sets l.canRetryNow.
 //     The lane stays in state retryRequested.
 //
 // Otherwise the lane enters state down, and its queued and unanswered calls fail. The
@@ -243,8 +243,8 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 	}
 	longOutage := l.IsOutage != nil && l.IsOutage(err) && now.Lower(l.lostAt) > briefOutage
 	unlikelyToRecoverSoon := barred || longOutage
-	l.failsFast = !unlikelyToRecoverSoon && !stopping && now.Lower(begun) < slowFailure
-	if previous == retryRequested && l.failsFast {
+	l.canRetryNow = !unlikelyToRecoverSoon && !stopping && now.Lower(begun) < slowFailure
+	if previous == retryRequested && l.canRetryNow {
 		// The failed attempt began before the request, and the node may have returned since.
 		next = retryRequested
 	}

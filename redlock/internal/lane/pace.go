@@ -39,7 +39,7 @@ const (
 // If the lane is down, it attempts to connect at once and queues calls until that attempt
 // ends. It does not if the node was needed within LaterPause, which limits the rate of
 // attempts. Nor does it if the previous attempt was slow to fail, which would delay the
-// callers, or if the node is barred or in a long outage; see Lane.failsFast.
+// callers, or if the node is barred or in a long outage; see Lane.canRetryNow.
 func (l *Lane) RequestReconnect() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -55,7 +55,7 @@ func (l *Lane) requestReconnect(now clock.Instant) {
 	if recent {
 		return
 	}
-	if l.state == down && l.failsFast {
+	if l.state == down && l.canRetryNow {
 		l.state, l.since = retryRequested, now
 	}
 	l.wakeUp()
