@@ -82,7 +82,7 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 			return
 		}
 		l.markBusy(l.batches[len(l.batches)-1]) // it may have been sent alone
-		if l.isUnexpectedlyLate(now) {
+		if l.isUnexpectedlySlow(now) {
 			b.nudges = true
 			l.beginBatch(b, now)
 			return

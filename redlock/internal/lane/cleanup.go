@@ -145,7 +145,7 @@ func (l *Lane) undoPending(ts *TokenState) (done bool) {
 // misses it would order its queue differently from the others.
 func (l *Lane) Undo(ts *TokenState) {
 	l.mu.Lock()
-	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.isLate(req.Op.Key, l.Clock.Now()) {
+	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.wouldDelay(req.Op.Key, l.Clock.Now()) {
 		req.noResend, ts.unwanted = true, true // as if it were in flight
 	} else if !l.undoPending(ts) {
 		l.scheduleCleanup(ts, l.sinceStart(l.Clock.Now()))
