@@ -37,9 +37,9 @@ func (l *Lane) Run(ctx context.Context) {
 			return
 		}
 		stopping := ctx.Err() != nil
-		minPause, unneededPause := l.markDisconnected(err, begun, stopping)
+		minPause, nonUrgentPause := l.markDisconnected(err, begun, stopping)
 		if minPause > 0 {
-			l.pause(ctx, timer, minPause, unneededPause)
+			l.pause(ctx, timer, minPause, nonUrgentPause)
 		}
 		if ctx.Err() != nil {
 			l.markDisconnected(err, begun, true) // calls may have been queued for the next attempt
@@ -225,7 +225,7 @@ func (l *Lane) markConnected() {
 //
 // markDisconnected calls Config.Changed if the lane was connecting or working, or if
 // err bars the node and the previous failure did not.
-func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (minPause, unneededPause time.Duration) {
+func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (minPause, nonUrgentPause time.Duration) {
 	now := l.Clock.Now()
 	reason := err
 	barred := isBarred(err)

@@ -50,8 +50,8 @@ func (l *Lane) RequestReconnect() bool {
 
 // requestReconnect implements RequestReconnect. l.mu must be held.
 func (l *Lane) requestReconnect(now clock.Instant) {
-	recent := !l.neededAt.IsZero() && now.Lower(l.neededAt) < LaterPause
-	l.neededAt = now
+	recent := !l.reconnectWantedAt.IsZero() && now.Lower(l.reconnectWantedAt) < LaterPause
+	l.reconnectWantedAt = now
 	if recent {
 		return
 	}
@@ -62,13 +62,13 @@ func (l *Lane) requestReconnect(now clock.Instant) {
 	l.wakeStallWatcher()
 }
 
-// isNeeded reports whether the lane should make frequent attempts to connect. l.mu must be
+// isReconnectUrgent reports whether the lane should make frequent attempts to connect. l.mu must be
 // held.
-func (l *Lane) isNeeded(now clock.Instant) bool {
+func (l *Lane) isReconnectUrgent(now clock.Instant) bool {
 	if l.closing || now.Lower(l.lostAt) < IdlePause {
 		return true
 	}
-	if !l.neededAt.IsZero() && now.Lower(l.neededAt) < IdlePause {
+	if !l.reconnectWantedAt.IsZero() && now.Lower(l.reconnectWantedAt) < IdlePause {
 		return true
 	}
 	// A key whose acquire got no reply stays in the list for as long as the node is down.
@@ -91,7 +91,7 @@ func idlePause(begun, now clock.Instant) time.Duration {
 // pause waits until the next attempt to connect is due or ctx is done. That is after
 // minPause if the node is needed, and otherwise after unneededPause if that is longer.
 // In state retryRequested, the attempt is due at once.
-func (l *Lane) pause(ctx context.Context, timer clock.Timer, minPause, unneededPause time.Duration) {
+func (l *Lane) pause(ctx context.Context, timer clock.Timer, minPause, nonUrgentPause time.Duration) {
 	begun := l.Clock.Now()
 	var length time.Duration // what the timer is set for
 	for {
@@ -100,8 +100,8 @@ func (l *Lane) pause(ctx context.Context, timer clock.Timer, minPause, unneededP
 		next := minPause
 		if l.state == retryRequested {
 			next = 0
-		} else if length != minPause && !l.isNeeded(now) {
-			next = max(minPause, unneededPause)
+		} else if length != minPause && !l.isReconnectUrgent(now) {
+			next = max(minPause, nonUrgentPause)
 		}
 		l.mu.Unlock()
 		left := next - now.Lower(begun)

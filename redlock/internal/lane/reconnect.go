@@ -194,7 +194,7 @@ func (l *Lane) stallPause(begun clock.Instant) time.Duration {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.rejectReason(now) == nil || l.isNeeded(now) {
+	if l.rejectReason(now) == nil || l.isReconnectUrgent(now) {
 		return LaterPause
 	}
 	return max(LaterPause, idlePause(begun, now))
