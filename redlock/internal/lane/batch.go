@@ -227,7 +227,7 @@ func (l *Lane) finishRequest(req *Request, reply *node.Reply, connFailed bool, a
 	switch {
 	case req.cleanup:
 		l.handleCleanupReply(ts, reply.Vote, at)
-	case req.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, req == ts.acquire && ts.unwanted:
+	case req.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, req == ts.acquire && ts.releaseOnReply:
 		l.scheduleCleanup(ts, at)
 	}
 }

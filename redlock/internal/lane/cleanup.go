@@ -131,7 +131,7 @@ func (l *Lane) undoPending(ts *TokenState) (done bool) {
 		return true
 	}
 	if req.state == sent {
-		ts.unwanted = true // finishRequest schedules the release
+		ts.releaseOnReply = true // finishRequest schedules the release
 		req.noResend = true
 		return true
 	}
@@ -146,7 +146,7 @@ func (l *Lane) undoPending(ts *TokenState) (done bool) {
 func (l *Lane) Undo(ts *TokenState) {
 	l.mu.Lock()
 	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.wouldDelay(req.Op.Key, l.Clock.Now()) {
-		req.noResend, ts.unwanted = true, true // as if it were in flight
+		req.noResend, ts.releaseOnReply = true, true // as if it were in flight
 	} else if !l.undoPending(ts) {
 		l.scheduleCleanup(ts, l.sinceStart(l.Clock.Now()))
 	}

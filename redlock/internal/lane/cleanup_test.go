@@ -28,8 +28,8 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.Undo(req.TokenState)
-		if req.state != test.want || req.TokenState.unwanted != (test.want == queued) {
-			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.TokenState.unwanted, test.want)
+		if req.state != test.want || req.TokenState.releaseOnReply != (test.want == queued) {
+			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.TokenState.releaseOnReply, test.want)
 		}
 	}
 }

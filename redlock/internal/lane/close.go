@@ -65,7 +65,7 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	}
 	grants := slices.Concat(l.cleanup, l.unreleasedAtClose)
 	for _, req := range requests {
-		if ts := req.TokenState; ts != nil && (req.Op.Kind == node.OpRelease || ts.unwanted) {
+		if ts := req.TokenState; ts != nil && (req.Op.Kind == node.OpRelease || ts.releaseOnReply) {
 			grants = append(grants, ts)
 		}
 	}

@@ -30,10 +30,10 @@ type TokenState struct {
 
 	retryAt time.Duration // when to send the next cleanup release
 
-	presence  keyPresence
-	unwanted  bool  // release the key as soon as the acquire in flight completes
-	inCleanup bool  // the grant is in Lane.cleanup
-	tries     uint8 // number of cleanup retries, capped at 5
+	presence       keyPresence
+	releaseOnReply bool  // release the key as soon as the acquire in flight completes
+	inCleanup      bool  // the grant is in Lane.cleanup
+	tries          uint8 // number of cleanup retries, capped at 5
 }
 
 // Inherited returns the TokenState for a new token that will replace the token of an
