@@ -12,15 +12,15 @@ import (
 
 // A batch is a group of operations that are sent to a node together.
 type batch struct {
-	requests []*Request
-	ops      []node.Op // copies of the calls' operations, which receive the replies
-	sent     []*node.Op
-	sentAt   clock.Instant
-	load     int // number of calls in all outstanding batches at sentAt
+	requests   []*Request
+	ops        []node.Op // copies of the calls' operations, which receive the replies
+	opPointers []*node.Op
+	sentAt     clock.Instant
+	load       int // number of calls in all outstanding batches at sentAt
 
 	overlaps bool // serve may build further batches while this one is outstanding
 	extra    bool // the batch is an extra batch: it is sent because earlier ones are late
-	nudges   bool // it is an extra batch without calls; see Nudge
+	isNudge  bool // it is an extra batch without calls; see Nudge
 }
 
 // batchPool holds empty batches, so that their buffers are reused.
@@ -32,16 +32,16 @@ func (b *batch) prepare() []*node.Op {
 		b.ops = append(b.ops, *req.Op)
 	}
 	for i := range b.ops {
-		b.sent = append(b.sent, &b.ops[i])
+		b.opPointers = append(b.opPointers, &b.ops[i])
 	}
-	return b.sent
+	return b.opPointers
 }
 
 func (b *batch) reset() {
 	clear(b.requests)
 	clear(b.ops)
-	b.requests, b.ops, b.sent = b.requests[:0], b.ops[:0], b.sent[:0]
-	b.extra, b.nudges = false, false
+	b.requests, b.ops, b.opPointers = b.requests[:0], b.ops[:0], b.opPointers[:0]
+	b.extra, b.isNudge = false, false
 }
 
 // hasWork reports whether calls or cleanup releases are waiting to be sent. l.mu must be held.
@@ -83,7 +83,7 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 		}
 		l.markBusy(l.batches[len(l.batches)-1]) // it may have been sent alone
 		if l.isUnexpectedlySlow(now) {
-			b.nudges = true
+			b.isNudge = true
 			l.beginBatch(b, now)
 			return
 		}
@@ -175,7 +175,7 @@ func (l *Lane) finishBatch(b *batch, err error) {
 		l.extraBatches--
 	}
 	if err == nil {
-		l.served, l.repliedAt = true, at
+		l.hasCompletedBatch, l.repliedAt = true, at
 	}
 	completed := b.requests[:0]
 	for i, req := range b.requests {

@@ -63,14 +63,14 @@ func (l *Lane) Unreleased() map[Lock]time.Duration {
 	for _, b := range l.batches {
 		requests = append(requests, b.requests...)
 	}
-	grants := slices.Concat(l.cleanup, l.unreleasedAtClose)
+	states := slices.Concat(l.cleanup, l.unreleasedAtClose)
 	for _, req := range requests {
 		if ts := req.TokenState; ts != nil && (req.Op.Kind == node.OpRelease || ts.releaseOnReply) {
-			grants = append(grants, ts)
+			states = append(states, ts)
 		}
 	}
 	locks := make(map[Lock]time.Duration)
-	for _, ts := range grants {
+	for _, ts := range states {
 		if ts.presence == maybeSet || ts.acquire.state == queued {
 			lock := Lock{ts.acquire.Op.Key, ts.acquire.Op.Token}
 			locks[lock] = max(locks[lock], ts.maxLifetime())

@@ -203,7 +203,7 @@ func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, 
 func (l *Lane) markConnected() {
 	l.mu.Lock()
 	l.state, l.reason = working, nil
-	l.since, l.served = l.Clock.Now(), false
+	l.since, l.hasCompletedBatch = l.Clock.Now(), false
 	l.mu.Unlock()
 	l.Changed(true, nil)
 }
@@ -288,7 +288,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 func (l *Lane) recordConnectionLoss(now clock.Instant, stopping bool) state {
 	previousShortLived := l.shortLived
 	if !stopping {
-		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
+		l.shortLived = !l.hasCompletedBatch && l.successor == nil && now.Lower(l.since) < LaterPause
 	}
 	if !l.shortLived {
 		l.lostAt = now

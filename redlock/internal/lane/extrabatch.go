@@ -82,7 +82,7 @@ func (l *Lane) sendExtraBatch(conn node.Conn, send func(*batch)) {
 	b := batchPool.Get().(*batch)
 	b.extra = true
 	l.fillBatch(conn, b)
-	if len(b.requests) == 0 && !b.nudges {
+	if len(b.requests) == 0 && !b.isNudge {
 		b.reset()
 		batchPool.Put(b)
 		return

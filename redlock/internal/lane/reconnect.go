@@ -228,7 +228,7 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	}
 	usual = max(usual, callerLimit)
 	limit := usual
-	if !l.served {
+	if !l.hasCompletedBatch {
 		limit = max(limit, BarredPause-oldest.Lower(l.since))
 	}
 	silence := now.Lower(oldest)

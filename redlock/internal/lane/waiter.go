@@ -26,13 +26,13 @@ func (s waiterSet) recordWithdrawn(op *node.Op) {
 
 // forget removes the waiter if op is its release, which has been sent or never will be.
 func (s waiterSet) forget(op *node.Op) {
-	if isLeave(op) {
+	if removesWaiter(op) {
 		delete(s, op.Waiter.ID)
 	}
 }
 
 // isNeedless reports whether op is the release of a waiter that has no entry on the node.
-func (s waiterSet) isNeedless(op *node.Op) bool { return isLeave(op) && s[op.Waiter.ID] == 0 }
+func (s waiterSet) isNeedless(op *node.Op) bool { return removesWaiter(op) && s[op.Waiter.ID] == 0 }
 
-// isLeave reports whether op removes a waiter's entry, instead of releasing a lock.
-func isLeave(op *node.Op) bool { return op.Waiter != nil && op.Kind == node.OpRelease }
+// removesWaiter reports whether op removes a waiter's entry, instead of releasing a lock.
+func removesWaiter(op *node.Op) bool { return op.Waiter != nil && op.Kind == node.OpRelease }
