@@ -165,6 +165,22 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	return l.serve(ctx, conn, timer)
 }
 
+// replaceConnStatus records whether the previous connection's commands may still run,
+// creates the link for the new connection, and makes all cleanup releases due
+// immediately. l.mu must be held.
+func (l *Lane) replaceConnStatus(previous fate, restarted bool, now clock.Instant) {
+	l.connStatus.fate, l.connStatus.since = previous, l.sinceStart(now)
+	reached := l.connStatus.server
+	if restarted && previous == killed {
+		reached.ended = true // the restart also closed connections that could not be killed
+		reached = &server{}
+	}
+	l.connStatus = &connStatus{server: reached}
+	for _, ts := range l.cleanup {
+		ts.retryAt = 0
+	}
+}
+
 // Bar marks an error of Config.Verify as meaning that the node is not eligible
 // to vote, like the errors of Config.Admit.
 func Bar(err error) error { return barredError{err} }
