@@ -167,3 +167,100 @@ func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, n
 		}
 	}
 }
+
+// Restore queues c, an acquire or swap that sets a key on a node that lacks
+// it, and reports whether c was queued. It returns false if the lane is
+// rejecting calls, or if an earlier acquire may still run, since releasing c
+// would not undo the earlier acquire.
+func (l *Lane) Restore(req *Request, now clock.Instant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ts := req.TokenState
+	if !ts.isSettled() || l.rejectReason(now) != nil {
+		return false
+	}
+	ts.acquire, ts.confirmed, req.state = req, nil, queued
+	l.queue = append(l.queue, req)
+	l.wakeExtraSender()
+	l.wakeUp()
+	return true
+}
+
+// IsSettled reports whether the node can get g's key only through a new call of
+// [Lane.Restore].
+func (l *Lane) IsSettled(ts *TokenState) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return ts.isSettled()
+}
+
+// HasConfirmed reports whether the node has confirmed g's key since the latest
+// restore, and is not known to have restarted afterward.
+func (l *Lane) HasConfirmed(ts *TokenState) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return ts.confirmed != nil && !ts.confirmed.ended
+}
+
+// StopAcquire stops g's acquire from being sent or resent, because the lease is
+// passing to another owner. It does not release a key that the node has set or
+// may still set.
+func (l *Lane) StopAcquire(ts *TokenState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ts.acquire.noResend = true
+	l.dequeue(ts.acquire)
+}
+
+// Adopt records that the node may have the key of c, an acquire that another
+// process sent.
+func (l *Lane) Adopt(req *Request, now clock.Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	req.state, req.reply = answered, &plainGrant
+	*req.TokenState = TokenState{acquire: req, presence: maybeSet, ttl: req.Op.TTL, since: l.sinceStart(now)}
+}
+
+// UndoPending cancels g's pending acquire. A queued acquire is dropped, and one in
+// flight is released as soon as its reply arrives. A completed acquire is not
+// undone.
+func (l *Lane) UndoPending(ts *TokenState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.undoPending(ts)
+}
+
+// undoPending implements UndoPending. It returns false if the acquire has completed, so that
+// the caller must release any key itself. l.mu must be held.
+func (l *Lane) undoPending(ts *TokenState) (done bool) {
+	req := ts.acquire
+	if req == nil {
+		return true
+	}
+	neverSent := l.dequeue(req)
+	if neverSent {
+		return true
+	}
+	if req.state == sent {
+		ts.releaseOnReply = true // finishRequest schedules the release
+		req.noResend = true
+		return true
+	}
+	return false
+}
+
+// Undo cancels g's acquire and releases any key that it has set or may still
+// set. The release is sent before any later call for the same key.
+//
+// A waiter's acquire is still sent unless the lane is late, because a node that
+// misses it would order its queue differently from the others.
+func (l *Lane) Undo(ts *TokenState) {
+	l.mu.Lock()
+	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.wouldDelay(req.Op.Key, l.Clock.Now()) {
+		req.noResend, ts.releaseOnReply = true, true // as if it were in flight
+	} else if !l.undoPending(ts) {
+		l.scheduleCleanup(ts, l.sinceStart(l.Clock.Now()))
+	}
+	l.mu.Unlock()
+	l.wakeUp()
+}
