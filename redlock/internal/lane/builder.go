@@ -65,56 +65,56 @@ const (
 
 // fits reports whether op can join the batch, and records it if so. Once it
 // rejects an operation, it rejects all later ones on the same key.
-func (c *batchBuilder) fits(op *node.Op) bool {
-	was := c.seen[op.Key]
+func (bb *batchBuilder) fits(op *node.Op) bool {
+	was := bb.seen[op.Key]
 	next, mode := was, fencingOf(op)
 	switch {
-	case was == finished, c.busy[op.Key]:
+	case was == finished, bb.busy[op.Key]:
 		return false
-	case c.fencing[op.Kind] != either && c.fencing[op.Kind] != mode:
-		c.seen[op.Key] = finished
+	case bb.fencing[op.Kind] != either && bb.fencing[op.Kind] != mode:
+		bb.seen[op.Key] = finished
 		return false
 	case op.Shared && (was == untouched || was == shared):
 		next = shared
 	case was == shared:
-		c.seen[op.Key] = finished
+		bb.seen[op.Key] = finished
 		return false
 	case op.Kind == node.OpAcquire && was != acquired:
-		if was == freed && c.half == 0 {
-			c.half = c.n
+		if was == freed && bb.half == 0 {
+			bb.half = bb.n
 		}
 		next = acquired
 	case op.Kind == node.OpAcquire || was == freed:
-		c.seen[op.Key] = finished
+		bb.seen[op.Key] = finished
 		return false
-	case op.Kind == node.OpRelease && was == untouched && c.half == 0:
+	case op.Kind == node.OpRelease && was == untouched && bb.half == 0:
 		next = freed
 	case op.Kind == node.OpRelease, op.Kind == node.OpSwap:
 		next = finished
 	}
 	if next != was {
-		c.seen[op.Key] = next
+		bb.seen[op.Key] = next
 	}
-	c.fencing[op.Kind] = mode
-	c.n++
+	bb.fencing[op.Kind] = mode
+	bb.n++
 	return true
 }
 
 // reset starts a new batch that excludes the keys in busy.
-func (c *batchBuilder) reset(busy map[string]bool) {
-	if c.seen == nil {
-		c.seen = make(map[string]keyState)
+func (bb *batchBuilder) reset(busy map[string]bool) {
+	if bb.seen == nil {
+		bb.seen = make(map[string]keyState)
 	}
-	clear(c.seen)
-	clear(c.fencing[:])
-	c.n, c.half = 0, 0
-	c.busy = busy
+	clear(bb.seen)
+	clear(bb.fencing[:])
+	bb.n, bb.half = 0, 0
+	bb.busy = busy
 }
 
 // appendInOrder appends the accepted calls to dst in send order: each half is
 // sorted by kind, and calls of the same kind keep their queue order.
-func (c *batchBuilder) appendInOrder(dst, requests []*Request) []*Request {
-	for _, half := range [2][]*Request{requests[:c.half], requests[c.half:]} {
+func (bb *batchBuilder) appendInOrder(dst, requests []*Request) []*Request {
+	for _, half := range [2][]*Request{requests[:bb.half], requests[bb.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
 			for _, req := range half {
 				if req.Op.Kind == kind {

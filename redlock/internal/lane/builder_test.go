@@ -18,14 +18,14 @@ type arranged struct {
 
 // fly splits a queue into batches and puts each in send order.
 func fly(queue []*Request) (batches []arranged) {
-	var c batchBuilder
+	var bb batchBuilder
 	for len(queue) > 0 {
-		c.reset(nil)
+		bb.reset(nil)
 		n := 0
-		for n < len(queue) && n < MaxBatchSize && c.fits(queue[n].Op) {
+		for n < len(queue) && n < MaxBatchSize && bb.fits(queue[n].Op) {
 			n++
 		}
-		batches = append(batches, arranged{c.appendInOrder(nil, queue[:n]), c.half})
+		batches = append(batches, arranged{bb.appendInOrder(nil, queue[:n]), bb.half})
 		queue = queue[n:]
 	}
 	return batches
@@ -153,15 +153,15 @@ func BenchmarkBatch(b *testing.B) {
 	for i := range MaxBatchSize {
 		queue = append(queue, &Request{Op: &node.Op{Kind: node.OpKind(3 * (i % 2)), Key: fmt.Sprint(i)}})
 	}
-	var c batchBuilder
+	var bb batchBuilder
 	var batch []*Request
 	b.ReportAllocs()
 	for b.Loop() {
-		c.reset(nil)
+		bb.reset(nil)
 		for _, q := range queue {
-			c.fits(q.Op)
+			bb.fits(q.Op)
 		}
-		batch = c.appendInOrder(batch[:0], queue)
+		batch = bb.appendInOrder(batch[:0], queue)
 	}
 }
 

@@ -72,7 +72,7 @@ type server struct{ ended bool }
 
 // mayExecute reports whether commands sent on l may still be executed. l may be
 // nil.
-func (l *connStatus) mayExecute() bool { return l != nil && l.fate != killed && !l.server.ended }
+func (s *connStatus) mayExecute() bool { return s != nil && s.fate != killed && !s.server.ended }
 
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
@@ -105,9 +105,9 @@ func (ts *TokenState) expiresSoon(now time.Duration) bool {
 // does not hold while isUnread reports true.
 func (ts *TokenState) latestExpiry(d clock.Drift) time.Duration {
 	since, ttl := ts.since, ts.maxLifetime()
-	for _, l := range []*connStatus{ts.acquireConn, ts.extendConn} {
-		if l != nil {
-			since = max(since, l.since)
+	for _, s := range []*connStatus{ts.acquireConn, ts.extendConn} {
+		if s != nil {
+			since = max(since, s.since)
 		}
 	}
 	return since + ttl + d.Over(ttl)

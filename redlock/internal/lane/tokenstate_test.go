@@ -139,13 +139,13 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 // The first copy of an acquire may have set the key even if the second is
 // rejected.
 func TestRejectedResendStillNeedsRelease(t *testing.T) {
-	g := TokenState{}
+	ts := TokenState{}
 	op := node.Op{Kind: node.OpAcquire, TTL: time.Second}
-	g.recordSend(&op, &connStatus{fate: killed, server: &server{}}, 0)
+	ts.recordSend(&op, &connStatus{fate: killed, server: &server{}}, 0)
 	reply := node.Reply{Vote: quorum.Unknown, Err: errors.New("OOM"), Nothing: true}
 	adjustResentReply(&op, &reply)
-	g.recordReply(&op, &reply, false, 0)
-	if g.presence != maybeSet {
+	ts.recordReply(&op, &reply, false, 0)
+	if ts.presence != maybeSet {
 		t.Error("grant is not marked as needing a release")
 	}
 }
