@@ -34,8 +34,8 @@ func memNodes(n int) ([]*nodetest.Node, []Node) {
 	return mem, nodes
 }
 
-// makeCustom makes lanes that connect later treat the nodes like custom ones, on which no
-// call follows a late batch.
+// makeCustom makes lanes that connect later treat the nodes like custom ones, which get no
+// extra batches.
 func makeCustom(mem ...*nodetest.Node) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Custom = true })

@@ -74,7 +74,7 @@
 // far enough from the nodes, to have 32 batches in flight when a connection breaks.
 //
 // TestSwarmSlowNode delays one nearby node, which then cannot keep up with a busy key.
-// Batches follow late ones, and clients drop calls for that node. If there is no other fault,
+// Clients send it extra batches, and drop requests for it. If there is no other fault,
 // it checks that no acquire is sent long after its lease was released. In a script, write:
 //
 //	at 1s for 2s delay c* n1 by 40ms  # add to the round trips

@@ -27,7 +27,7 @@ func (p *Plan) onlyDelays() bool {
 	return calm && p.Timeout > 0 && len(p.Faults) == 1 && p.Faults[0].Kind == "delay"
 }
 
-// checkFlow counts r, a batch that is about to be sent, if it follows a late one. If the plan
+// checkFlow counts r, a batch that is about to be sent, if it is an extra batch. If the plan
 // only delays, it checks that the client has dropped the acquires of released leases in time.
 func (c *conn) checkFlow(r *request) {
 	client := c.link.client

@@ -50,7 +50,7 @@ type Behaviour struct {
 	NoKill       bool          // Conn.Kill fails with NOPERM
 	NoPublish    bool          // clients may not publish or subscribe
 	KillsNothing bool          // Conn.Kill succeeds but has no effect
-	Custom       bool          // like a custom node's, new connections get no further batch while one is late
+	Custom       bool          // like a custom node's, new connections get no extra batches from a lane
 	Shy          bool          // Conn.Peer is zero, hiding the client ID and the server's identity
 	Is           node.Peer     // additional properties for Conn.Peer to report
 	Step         time.Duration // offset of the node's wall clock
