@@ -9,37 +9,36 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// An attempt to connect can burden healthy servers, which are asked for the master's
-// address. A lane therefore makes frequent attempts only while its node is needed: for
-// IdlePause after its start, the loss of a connection or a call of RequestReconnect, and for as long as
-// it has keys to delete.
+// A connection attempt can burden healthy servers, which are asked for the master's address. A lane
+// therefore makes frequent attempts only while reconnecting is urgent; see isReconnectUrgent.
 
 const (
-	// FirstPause is the delay after a first failure to connect, and LaterPause
-	// is the delay after each further failure, while the node is needed.
+	// FirstPause is the delay after a first failure to connect, and LaterPause is the delay after
+	// each further failure, while reconnecting is urgent.
 	FirstPause, LaterPause = 50 * time.Millisecond, 100 * time.Millisecond
-	// IdlePause is the average time between attempts to connect to a node that is not
-	// needed, and MaxIdlePause is the longest.
+	// IdlePause is the average time between connection attempts while reconnecting is not urgent, and
+	// MaxIdlePause is the longest.
 	IdlePause, MaxIdlePause = time.Second, IdlePause + idleJitter
 	// BarredPause is the delay before reconnecting to a node that is reachable
 	// but not eligible to vote, or whose outage has outlasted briefOutage.
 	BarredPause = time.Second
 
-	idleJitter = IdlePause / 4
-	// briefOutage is how long a node stays needed while Config.IsOutage applies. It covers a
-	// cluster's election.
+	idleJitter = IdlePause / 4 // largest random deviation from IdlePause
+	// briefOutage is how long after losing its connection a lane keeps its usual pauses although
+	// Config.IsOutage applies. It covers a cluster's election.
 	briefOutage = 3 * time.Second
-	// slowFailure is the duration from which an attempt is its own backoff.
+	// A connection attempt that takes slowFailure to fail is followed by only the minimum pause,
+	// which RequestReconnect cannot shorten.
 	slowFailure = IdlePause - idleJitter
 )
 
-// RequestReconnect tells a lane that has rejected a call that the other nodes could not decide it. It
-// reports whether the lane now accepts calls.
+// RequestReconnect asks a lane that has rejected a request to reconnect now, because the other nodes
+// could not decide the round. It reports whether the lane now accepts requests.
 //
-// If the lane is down, it attempts to connect at once and queues calls until that attempt
-// ends. It does not if the node was needed within LaterPause, which limits the rate of
-// attempts. Nor does it if the previous attempt was slow to fail, which would delay the
-// callers, or if the node is barred or in a long outage; see Lane.canRetryNow.
+// If the lane is down, it starts a connection attempt at once, and queues requests until that attempt
+// ends. It does not if a reconnect was requested within LaterPause, which limits the rate of
+// attempts. Nor does it if the previous attempt was slow to fail, which would delay the callers, or
+// if the node is barred or in a long outage; see Lane.canRetryNow.
 func (l *Lane) RequestReconnect() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -62,8 +61,9 @@ func (l *Lane) requestReconnect(now clock.Instant) {
 	l.wakeStallWatcher()
 }
 
-// isReconnectUrgent reports whether the lane should make frequent attempts to connect. l.mu must be
-// held.
+// isReconnectUrgent reports whether the lane should make frequent connection attempts. It should for
+// IdlePause after its creation, the loss of a connection or requestReconnect, while it is closing,
+// and while it has unexpired keys to delete. l.mu must be held.
 func (l *Lane) isReconnectUrgent(now clock.Instant) bool {
 	if l.closing || now.Lower(l.lostAt) < IdlePause {
 		return true
@@ -71,13 +71,13 @@ func (l *Lane) isReconnectUrgent(now clock.Instant) bool {
 	if !l.reconnectWantedAt.IsZero() && now.Lower(l.reconnectWantedAt) < IdlePause {
 		return true
 	}
-	// A key whose acquire got no reply stays in the list for as long as the node is down.
+	// Ignore keys past their TTL: one whose acquire got no reply stays listed while the node is down.
 	at := l.sinceStart(now)
 	return slices.ContainsFunc(l.cleanup, func(ts *TokenState) bool { return at <= ts.latestExpiry(l.Drift) })
 }
 
-// idlePause returns the delay after a failed attempt to connect to a node that is not
-// needed. The duration of the attempt counts toward it.
+// idlePause returns the delay after a failed connection attempt that started at begun, if
+// reconnecting is not urgent. The duration of the attempt counts toward it.
 func idlePause(begun, now clock.Instant) time.Duration {
 	took := now.Lower(begun)
 	if took >= slowFailure {
@@ -88,9 +88,9 @@ func idlePause(begun, now clock.Instant) time.Duration {
 	return MaxIdlePause - time.Duration(random.Int64N(int64(2*idleJitter))) - took
 }
 
-// pause waits until the next attempt to connect is due or ctx is done. That is after
-// minPause if the node is needed, and otherwise after unneededPause if that is longer.
-// In state retryRequested, the attempt is due at once.
+// pause waits until the next connection attempt is due or ctx is done. The attempt is due after
+// minPause if reconnecting is urgent, and otherwise after nonUrgentPause if that is longer. In state
+// retryRequested, it is due at once.
 func (l *Lane) pause(ctx context.Context, timer clock.Timer, minPause, nonUrgentPause time.Duration) {
 	begun := l.Clock.Now()
 	var length time.Duration // what the timer is set for

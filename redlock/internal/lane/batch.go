@@ -12,21 +12,21 @@ import (
 
 // A batch is a group of operations that are sent to a node together.
 type batch struct {
-	requests   []*Request
-	ops        []node.Op // copies of the calls' operations, which receive the replies
-	opPointers []*node.Op
-	sentAt     clock.Instant
-	load       int // number of calls in all outstanding batches at sentAt
+	requests   []*Request    // the requests, in send order
+	ops        []node.Op     // copies of the requests' operations, which receive the replies
+	opPointers []*node.Op    // pointers into ops, as Conn.Send takes them
+	sentAt     clock.Instant // when the batch became outstanding
+	load       int           // number of requests in all outstanding batches at sentAt
 
 	overlaps bool // serve may build further batches while this one is outstanding
-	extra    bool // the batch is an extra batch: it is sent because earlier ones are late
-	isNudge  bool // it is an extra batch without calls; see Nudge
+	extra    bool // this is an extra batch, sent because the replies to earlier ones are slow
+	isNudge  bool // this is an extra batch without requests; see Nudge
 }
 
 // batchPool holds empty batches, so that their buffers are reused.
 var batchPool = sync.Pool{New: func() any { return new(batch) }}
 
-// prepare copies the calls' operations and returns the copies for Conn.Send.
+// prepare copies the requests' operations and returns the copies for Conn.Send.
 func (b *batch) prepare() []*node.Op {
 	for _, req := range b.requests {
 		b.ops = append(b.ops, *req.Op)
@@ -37,6 +37,7 @@ func (b *batch) prepare() []*node.Op {
 	return b.opPointers
 }
 
+// reset empties b for reuse, and keeps its buffers.
 func (b *batch) reset() {
 	clear(b.requests)
 	clear(b.ops)
@@ -44,10 +45,10 @@ func (b *batch) reset() {
 	b.extra, b.isNudge = false, false
 }
 
-// hasWork reports whether calls or cleanup releases are waiting to be sent. l.mu must be held.
+// hasWork reports whether requests or cleanup releases are waiting to be sent. l.mu must be held.
 func (l *Lane) hasWork() bool { return len(l.queue) > l.withdrawn || len(l.cleanup) > 0 }
 
-// isQuiet reports whether no batch is outstanding.
+// isQuiet reports whether no batch is outstanding. Unlike inFlight, it locks l.mu.
 func (l *Lane) isQuiet() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,8 +58,7 @@ func (l *Lane) isQuiet() bool {
 // inFlight reports whether a batch is outstanding. l.mu must be held.
 func (l *Lane) inFlight() bool { return len(l.batches) > 0 }
 
-// oldestBatchAge returns the age of the oldest outstanding batch, or 0 if
-// there is none. l.mu must be held.
+// oldestBatchAge returns the age of the oldest outstanding batch, or 0 if none. l.mu must be held.
 func (l *Lane) oldestBatchAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
@@ -66,8 +66,9 @@ func (l *Lane) oldestBatchAge(now clock.Instant) time.Duration {
 	return now.Lower(l.batches[0].sentAt)
 }
 
-// fillBatch builds the next batch in f from the cleanup releases that are
-// due, followed by the queued calls that fit. An extra batch may become a nudge instead.
+// fillBatch fills b with the cleanup releases that are due, followed by the queued requests that fit,
+// and marks it as outstanding unless it stays empty. If b is an extra batch, fillBatch may make it an
+// outstanding nudge instead.
 func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	conn.Gather()
 	now := l.Clock.Now()
@@ -130,12 +131,12 @@ func (l *Lane) fillBatch(conn node.Conn, b *batch) {
 	}
 }
 
-// beginBatch marks f as outstanding, and wakes the goroutines that watch for a late reply.
+// beginBatch marks b as outstanding, and wakes the goroutines that watch for a slow reply.
 // l.mu must be held.
 func (l *Lane) beginBatch(b *batch, now clock.Instant) {
 	b.sentAt, b.load = now, l.requestsInFlight
 	b.overlaps = l.distance.far || b.extra
-	if b.overlaps { // otherwise its keys matter only if it gets an extra batch
+	if b.overlaps { // otherwise fillBatch marks its keys before building an extra batch
 		l.markBusy(b)
 	}
 	if b.extra {
@@ -149,7 +150,7 @@ func (l *Lane) beginBatch(b *batch, now clock.Instant) {
 	l.wakeExtraSender()
 }
 
-// markBusy keeps the keys of f out of other batches until f has ended. l.mu must be held.
+// markBusy keeps the keys of b out of other batches until b has ended. l.mu must be held.
 func (l *Lane) markBusy(b *batch) {
 	for _, req := range b.requests {
 		l.busyKeys[req.Op.Key] = true
@@ -157,7 +158,7 @@ func (l *Lane) markBusy(b *batch) {
 }
 
 // finishBatch delivers a batch's replies. If err is non-nil, the connection
-// has failed, and calls that can be resent are saved for the next connection.
+// has failed, and requests that can be resent are saved for the next connection.
 func (l *Lane) finishBatch(b *batch, err error) {
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
@@ -167,7 +168,7 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	l.distance.observe(latency, len(b.requests))
 	l.window.observe(latency, b.load)
 	if latency > l.RejectAfter {
-		l.dropAt = 0 // the queued calls have waited for a hung node, which may now catch up
+		l.dropAt = 0 // the queued requests have waited for a hung node, which may now catch up
 	}
 	l.batches = slices.DeleteFunc(l.batches, func(other *batch) bool { return other == b })
 	l.requestsInFlight -= len(b.requests)
@@ -198,13 +199,12 @@ func (l *Lane) finishBatch(b *batch, err error) {
 	deliverReplies(completed, nil, now)
 	b.reset()
 	if hasWork {
-		l.wakeUp() // this batch may have blocked other calls or shutdown
+		l.wakeUp() // this batch may have blocked other requests or shutdown
 	}
 }
 
-// finishRequest records the final reply to c and schedules any cleanup. connFailed
-// indicates that the connection failed before all replies arrived. l.mu must be
-// held.
+// finishRequest records the final reply to req and schedules any cleanup. connFailed indicates that
+// the connection failed before all replies arrived. l.mu must be held.
 func (l *Lane) finishRequest(req *Request, reply *node.Reply, connFailed bool, at time.Duration) {
 	req.state = answered
 	cutOff := connFailed && reply.Vote == quorum.Unknown

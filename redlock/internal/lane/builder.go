@@ -22,15 +22,15 @@ import "github.com/quorumlock/quorumlock/redlock/node"
 // An excluded operation waits for a later batch, as do all later operations on
 // its key. Other keys proceed, so a hot key does not block the lane.
 
-// A batchBuilder selects the operations of a batch and divides them into
-// halves.
+// A batchBuilder selects the operations of a batch and sorts them by kind, in up to two halves. It
+// leaves out any operation that could otherwise run out of order on its key.
 type batchBuilder struct {
-	seen map[string]keyState // keys changed by this batch
-	busy map[string]bool     // keys of the outstanding batches
+	seen map[string]keyState // what the accepted operations do to each key
+	busy map[string]bool     // keys of the outstanding batches, which this batch must exclude
 	n    int                 // number of operations accepted
-	half int                 // length of the first half; 0 if there is no second half
+	half int                 // number of operations before the first acquire of a released key; 0 if none
 
-	fencing [node.OpSwap + 1]fencing // of the accepted operations, by kind
+	fencing [node.OpSwap + 1]fencing // for each kind, whether the accepted operations are fenced
 }
 
 // A fencing records whether operations have a fence counter.
@@ -42,6 +42,7 @@ const (
 	fenced
 )
 
+// fencingOf returns whether op is fenced or unfenced. A release can share a batch with either.
 func fencingOf(op *node.Op) fencing {
 	switch {
 	case op.Kind == node.OpRelease:
@@ -111,8 +112,8 @@ func (bb *batchBuilder) reset(busy map[string]bool) {
 	bb.busy = busy
 }
 
-// appendInOrder appends the accepted calls to dst in send order: each half is
-// sorted by kind, and calls of the same kind keep their queue order.
+// appendInOrder appends the accepted requests to dst in send order: each half is
+// sorted by kind, and requests of the same kind keep their queue order.
 func (bb *batchBuilder) appendInOrder(dst, requests []*Request) []*Request {
 	for _, half := range [2][]*Request{requests[:bb.half], requests[bb.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {

@@ -10,14 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// arranged holds a batch's calls and the length of its first half.
+// arranged holds a batch's requests and the length of its first half.
 type arranged struct {
 	calls []*Request
 	half  int
 }
 
-// fly splits a queue into batches and puts each in send order.
-func fly(queue []*Request) (batches []arranged) {
+// arrange splits a queue into batches and puts each in send order.
+func arrange(queue []*Request) (batches []arranged) {
 	var bb batchBuilder
 	for len(queue) > 0 {
 		bb.reset(nil)
@@ -49,7 +49,7 @@ func TestBatchesPreserveKeyOrder(t *testing.T) {
 		{"Ra Aa Ea", "Ra / Aa Ea"},         //
 		{"Sa Ab Rb Ea", "Ab Sa Ea Rb"},     //
 		{"Ea Ra Ab Ib", "Ab Ea Ib Ra"},     //
-		{"Ra Ab Aa Ac", "Ab Ra / Aa Ac"},   // later calls join the second half
+		{"Ra Ab Aa Ac", "Ab Ra / Aa Ac"},   // later requests join the second half
 		{"Ra Rb Ab Rc Aa", "Ra Rb / Ab Aa Rc"},
 		{"Ra Aa Rb Ab", "Ra / Aa Rb | Ab"}, // there is no third half
 		{"Ra Rb Rc Ad Aa", "Ad Ra Rb Rc / Aa"},
@@ -59,7 +59,7 @@ func TestBatchesPreserveKeyOrder(t *testing.T) {
 			queue = append(queue, &Request{Op: &node.Op{Kind: kinds[name[0]], Key: name[1:]}})
 		}
 		got := ""
-		for i, batch := range fly(queue) {
+		for i, batch := range arrange(queue) {
 			if i > 0 {
 				got += " |"
 			}
@@ -113,7 +113,7 @@ func names(s string) (all []string) {
 }
 
 // On each key, a release keeps its order relative to all operations, and
-// acquires keep their order relative to each other. No call is dropped.
+// acquires keep their order relative to each other. No request is dropped.
 func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
@@ -124,7 +124,7 @@ func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 			}})
 		}
 		var sent []*Request
-		for _, batch := range fly(slices.Clone(queue)) {
+		for _, batch := range arrange(slices.Clone(queue)) {
 			if n := len(batch.calls); n > MaxBatchSize || n == 0 {
 				t.Fatalf("got a batch of %d calls, want 1 to MaxBatchSize", n)
 			}
@@ -182,7 +182,7 @@ func TestBatchCombinesOnlySharedOperationsFreely(t *testing.T) {
 			requests = append(requests, &Request{Node: int16(c), Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
 		}
 		got := ""
-		for _, batch := range fly(requests) {
+		for _, batch := range arrange(requests) {
 			got += " "
 			for _, req := range batch.calls {
 				got += string(rune(req.Node))

@@ -9,17 +9,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A lane sends cleanup releases for keys left by failed attempts, and for keys
-// whose release was not sent or got no reply. Cleanup takes priority over
-// queued calls. A late cleanup cannot harm a new holder, because a release
-// deletes only its own token.
+// A lane sends cleanup releases for keys left by failed attempts, and for keys whose release was not
+// sent or got no reply. Cleanup takes priority over queued requests. A delayed cleanup cannot harm a
+// new holder, because a release deletes only its own token.
 
 // sinceStart returns a lower bound on the time since the lane was created. An
 // overestimate could stop the cleanup of a key that has not expired yet.
 func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.createdAt) }
 
-// scheduleCleanup schedules a release of g if the node may have its key. l.mu
-// must be held.
+// scheduleCleanup schedules a cleanup release of ts if the node may have its key. at is the current
+// time, from sinceStart. l.mu must be held.
 func (l *Lane) scheduleCleanup(ts *TokenState, at time.Duration) {
 	if ts.presence != maybeSet {
 		return
@@ -35,9 +34,8 @@ func (l *Lane) scheduleCleanup(ts *TokenState, at time.Duration) {
 	}
 }
 
-// handleCleanupReply handles the reply to a cleanup release. It schedules a
-// retry with backoff if the outcome is unknown or a delayed acquire could still
-// set the key. l.mu must be held.
+// handleCleanupReply handles the reply to a cleanup release. It schedules a retry with backoff if the
+// outcome is unknown or a delayed acquire could still set the key. l.mu must be held.
 func (l *Lane) handleCleanupReply(ts *TokenState, vote quorum.Vote, at time.Duration) {
 	if ts.inCleanup {
 		return
@@ -52,8 +50,8 @@ func (l *Lane) handleCleanupReply(ts *TokenState, vote quorum.Vote, at time.Dura
 	l.cleanup = append(l.cleanup, ts)
 }
 
-// fillCleanup appends to batch the cleanup releases that are due and fit, until it has
-// room calls. l.mu must be held.
+// fillCleanup appends to batch the cleanup releases that are due and that l.builder accepts, until
+// len(batch) is room. l.mu must be held.
 func (l *Lane) fillCleanup(batch []*Request, room int, at time.Duration) []*Request {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(ts *TokenState) bool {
@@ -72,10 +70,9 @@ func (l *Lane) fillCleanup(batch []*Request, room int, at time.Duration) []*Requ
 	return batch
 }
 
-// dropExpired removes expired keys from the cleanup list. It keeps a key if the
-// node may not have read the acquire yet. If the lane is closing, it drops such
-// a key too once its TTL has passed, and Unreleased reports it. l.mu must be
-// held.
+// dropExpired removes expired keys from l.cleanup. It keeps a key if the node may not have read the
+// acquire yet. If the lane is closing, it drops such a key too once its TTL has passed, and
+// Unreleased reports it. l.mu must be held.
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(ts *TokenState) bool {
 		unread := ts.isUnread()
@@ -93,9 +90,8 @@ func (l *Lane) dropExpired(at time.Duration) {
 	})
 }
 
-// nextWake returns how long the lane may sleep before a cleanup release or
-// health check is due. It ignores releases that are blocked by an outstanding
-// batch, whose completion wakes the lane.
+// nextWake returns how long the lane may sleep before a cleanup release or health check is due. It
+// ignores releases that are blocked by an outstanding batch, whose completion wakes the lane.
 func (l *Lane) nextWake() time.Duration {
 	at := l.sinceStart(l.Clock.Now())
 	l.mu.Lock()

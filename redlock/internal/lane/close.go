@@ -7,8 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Close makes [Lane.Run] return once all calls and cleanup releases have
-// finished. It does not wait.
+// Close makes [Lane.Run] return once all requests and cleanup releases have ended. It does not wait.
 func (l *Lane) Close() {
 	l.mu.Lock()
 	l.closing = true
@@ -29,8 +28,7 @@ func (l *Lane) Abandon() {
 	l.Close()
 }
 
-// isDrained reports whether the lane has been abandoned, or is closing and has nothing
-// left to do.
+// isDrained reports whether Run may return: the lane is abandoned, or is closing with no work left.
 func (l *Lane) isDrained() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -47,13 +45,13 @@ func (l *Lane) isDrained() bool {
 
 // A Lock identifies a lock token under one key.
 type Lock struct {
-	Key   string
-	Token node.Token
+	Key   string     // the key as stored on the node
+	Token node.Token // the lock token that the key may hold
 }
 
-// Unreleased returns the locks that were released or undone but may still be on the node,
-// each with the longest time that the node may keep it. The node has released, denied or
-// never been sent any other such lock, or its key has expired.
+// Unreleased returns the locks that were released or undone but may still be on the node, each with
+// the longest time that the node may keep it. Any other released or undone lock is not on the node:
+// it was deleted, denied or never sent, or has expired.
 func (l *Lane) Unreleased() map[Lock]time.Duration {
 	now := l.Clock.Now()
 	l.mu.Lock()

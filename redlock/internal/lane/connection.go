@@ -10,13 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// IdlePing is how long a connection may be idle before the lane sends a health
-// check.
+// IdlePing is how long a connection may be idle before the lane sends a health check.
 const IdlePing = 5 * time.Second
 
-// Run connects to the node, sends batches and reconnects as needed. It returns
-// when the lane is closed and drained, or when ctx is done, which closes the
-// connection. The Locker waits for it to return.
+// Run connects to the node, sends batches and reconnects as necessary. It returns when the lane is
+// closed and drained, or when ctx is done, which closes the connection. The Locker waits for it.
 func (l *Lane) Run(ctx context.Context) {
 	ctx, cancelRun := context.WithCancel(ctx)
 	defer cancelRun()
@@ -42,13 +40,13 @@ func (l *Lane) Run(ctx context.Context) {
 			l.pause(ctx, timer, minPause, nonUrgentPause)
 		}
 		if ctx.Err() != nil {
-			l.markDisconnected(err, begun, true) // calls may have been queued for the next attempt
+			l.markDisconnected(err, begun, true) // requests may have been queued for the next attempt
 			return
 		}
 	}
 }
 
-// beginAttempt records the start of an attempt to connect, and returns the time.
+// beginAttempt records the start of a connection attempt, and returns the time.
 func (l *Lane) beginAttempt() clock.Instant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +63,7 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 		return nil
 	}
 	conn, frozen, err := l.connectAndWatch(ctx)
-	if frozen && err != nil { // a timeout that passed meanwhile says nothing about the node
+	if frozen && err != nil { // retry, because the freeze may have caused a timeout
 		conn, err = l.connect(ctx)
 	}
 	if err != nil {
@@ -77,7 +75,8 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	return l.resume(ctx, conn, timer)
 }
 
-// connect returns a connection that has been admitted.
+// connect opens a connection, or takes l.successor, and returns it if Config.Admit and Config.Verify
+// accept it.
 func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 	conn := l.successor
 	l.successor = nil
@@ -93,7 +92,8 @@ func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 	return admitted, err
 }
 
-// freezeCheck is the interval of connectAndWatch. A timer that is late by as much shows a freeze.
+// freezeCheck is how often connectAndWatch reads the clock. If a reading is delayed by more than
+// another freezeCheck, the process was frozen.
 const freezeCheck = 250 * time.Millisecond
 
 // connectAndWatch calls connect, and also reports whether the process was frozen meanwhile, as
@@ -114,7 +114,7 @@ func (l *Lane) connectAndWatch(ctx context.Context) (conn node.Conn, frozen bool
 	return conn, frozen, err
 }
 
-// admit runs the hooks for a new connection and returns the connection to use.
+// admit runs Config.Admit and Config.Verify for a new connection, and returns the connection to use.
 func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
 	if err := l.Admit(conn.Peer(), l.Clock.Now()); err != nil {
 		return nil, Bar(err)
@@ -125,7 +125,8 @@ func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
 	return l.Verify(ctx, conn)
 }
 
-// resume takes over the work of the previous connection, and then serves conn.
+// resume kills the previous connection, queues its unanswered requests for resending and sends the
+// cleanup releases that are due. It then serves conn, and returns what serve returns.
 func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) error {
 	peer := conn.Peer()
 	previous, err := killPrevious(ctx, conn, l.lastPeer)
@@ -135,7 +136,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	now := l.Clock.Now()
 	l.mu.Lock()
 	if l.state.awaitsRetry() {
-		l.state = reconnecting // the batches below may carry calls, whose replies must count
+		l.state = reconnecting // the batches below may carry requests, whose replies must count
 	}
 	restarted := l.lastPeer.RunID != peer.RunID
 	l.replaceConnStatus(previous, restarted, now)
@@ -150,7 +151,7 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	l.lastPeer = peer
 	deliverReplies(failed, nil, now)
 
-	// Send the cleanup releases that are due before accepting new calls.
+	// Send the cleanup releases that are due before accepting new requests.
 	b := new(batch)
 	for l.nextWake() == 0 {
 		l.fillBatch(conn, b)
@@ -165,9 +166,8 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	return l.serve(ctx, conn, timer)
 }
 
-// replaceConnStatus records whether the previous connection's commands may still run,
-// creates the link for the new connection, and makes all cleanup releases due
-// immediately. l.mu must be held.
+// replaceConnStatus records whether the previous connection's commands may still run, creates the
+// connStatus of the new connection, and makes all cleanup releases due at once. l.mu must be held.
 func (l *Lane) replaceConnStatus(previous fate, restarted bool, now clock.Instant) {
 	l.connStatus.fate, l.connStatus.since = previous, l.sinceStart(now)
 	reached := l.connStatus.server
@@ -190,7 +190,7 @@ type barredError struct{ error }
 
 func (e barredError) Unwrap() error { return e.error }
 
-// isBarred reports whether err means that the node is reachable but not eligible to vote.
+// isBarred reports whether err means that the node is barred: reachable, but not eligible to vote.
 func isBarred(err error) bool { return errors.As(err, new(barredError)) }
 
 // killPrevious kills the previous connection on the server, so that its unread
@@ -215,7 +215,7 @@ func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, 
 	return killed, err
 }
 
-// markConnected makes the lane accept calls and reports the node as up.
+// markConnected makes the lane accept requests and reports the node as up.
 func (l *Lane) markConnected() {
 	l.mu.Lock()
 	l.state, l.reason = working, nil
@@ -224,20 +224,20 @@ func (l *Lane) markConnected() {
 	l.Changed(true, nil)
 }
 
-// markDisconnected records that err has ended a connection or an attempt to connect.
+// markDisconnected records that err has ended a connection or a connection attempt.
 // begun is when that attempt started. stopping indicates that Run will not connect
 // again. Only Run's goroutine may call it, and l.mu must not be held.
 //
-// In two cases, neither of which applies when stopping, the lane keeps its calls and
+// In two cases, neither of which applies when stopping, the lane keeps its requests and
 // both results are zero, so that Run connects again at once:
 //   - The lane was working, and this is not the second or a later short-lived
 //     connection in a row. It enters state reconnecting.
 //   - A retry was requested during the attempt, and the failure sets l.canRetryNow.
 //     The lane stays in state retryRequested.
 //
-// Otherwise the lane enters state down, and its queued and unanswered calls fail. The
-// results are then the arguments for pause: Run waits for minPause if the node is needed,
-// and for the longer of the two if it is not.
+// Otherwise the lane enters state down, and its queued and unanswered requests fail. The results are
+// then the arguments for pause: Run waits for minPause if isReconnectUrgent reports true, and
+// otherwise for the longer of the two.
 //
 // markDisconnected calls Config.Changed if the lane was connecting or working, or if
 // err bars the node and the previous failure did not.
@@ -261,7 +261,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 	unlikelyToRecoverSoon := barred || longOutage
 	l.canRetryNow = !unlikelyToRecoverSoon && !stopping && now.Lower(begun) < slowFailure
 	if previous == retryRequested && l.canRetryNow {
-		// The failed attempt began before the request, and the node may have returned since.
+		// The failed attempt began before requestReconnect ran, and the node may have returned since.
 		next = retryRequested
 	}
 	l.state = next
@@ -269,7 +269,7 @@ func (l *Lane) markDisconnected(err error, begun clock.Instant, stopping bool) (
 	l.since = now
 	var failed []*Request
 	if next == down {
-		// There is no connection to resend the unanswered calls on, so they fail too.
+		// There is no connection to resend the unanswered requests on, so they fail too.
 		l.queue = append(l.unanswered, l.queue...)
 		l.unanswered = nil
 		failed = l.rejectQueued(now)

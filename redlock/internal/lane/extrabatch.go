@@ -9,18 +9,19 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Pipelines reports whether conn declares that it can send a further batch at once. Only
-// then does it get an extra batch. Custom nodes do not, because their Send may be serial.
+// Pipelines reports whether conn declares that it can send another batch now, without waiting for
+// earlier replies. Only then does it get an extra batch. Custom nodes do not declare it, because
+// their Send may be serial.
 func Pipelines(conn node.Conn) bool {
 	p, ok := conn.(optional.Pipeliner)
 	return ok && p.Pipelines()
 }
 
-// Nudge sends a health check whose only purpose is to make TCP repeat a lost packet. If conn
-// has a Nudge method, it is used instead of Send, so that no reply ends the connection.
+// Nudge sends a health check whose only purpose is to make TCP retransmit a lost packet. If conn has
+// a Nudge method, it is used instead of Send, so that the reply cannot end the connection.
 //
-// A call would do that too, but the node may have hung. If the connection were then lost and
-// could not be killed, an acquire on it could run at any later time.
+// A batch of requests would cause the retransmission too, but the node may have hung. If the
+// connection were then lost and could not be killed, an acquire on it could run at any later time.
 func Nudge(ctx context.Context, conn node.Conn) error {
 	if n, ok := conn.(optional.Nudger); ok {
 		return n.Nudge(ctx)
@@ -28,13 +29,16 @@ func Nudge(ctx context.Context, conn node.Conn) error {
 	return conn.Send(ctx, nil)
 }
 
-// sendExtraBatches builds extra batches while serve waits for a late batch, and passes them to
-// send, which must not block. It returns when ctx is done.
+// sendExtraBatches builds extra batches while serve waits for a slow reply, and passes them to send,
+// which must not block. It returns when ctx is done.
 func (l *Lane) sendExtraBatches(ctx context.Context, conn node.Conn, send func(*batch)) {
 	timer := l.Clock.NewTimer(IdlePing)
-	timer.Stop() // until the lane is blocked
+	timer.Stop() // until an extra batch is needed
 	defer timer.Stop()
 	for ctx.Err() == nil {
+		// Let other goroutines queue requests or finish batches before untilExtraBatch decides
+		// whether an extra batch is due. The Gather in fillBatch comes only after that decision.
+		// In the simulator, Gather waits until the other goroutines are blocked.
 		conn.Gather()
 		left, needed := l.untilExtraBatch()
 		if needed && left <= 0 {
@@ -52,8 +56,8 @@ func (l *Lane) sendExtraBatches(ctx context.Context, conn node.Conn, send func(*
 	}
 }
 
-// untilExtraBatch returns the delay until an extra batch is due. If none is needed,
-// sendExtraBatches must sleep until wakeExtraSender is called.
+// untilExtraBatch returns the delay until an extra batch is due. If none is needed, it records that
+// sendExtraBatches will sleep until wakeExtraSender wakes it.
 func (l *Lane) untilExtraBatch() (left time.Duration, needed bool) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -65,8 +69,9 @@ func (l *Lane) untilExtraBatch() (left time.Duration, needed bool) {
 	return l.extraBatchDelay(now), true
 }
 
-// wakeExtraSender wakes sendExtraBatches if the lane is blocked. Waking it for every batch would
-// waste the CPU time of a lightly loaded client. l.mu must be held.
+// wakeExtraSender wakes sendExtraBatches if requests are waiting that only an extra batch could
+// carry. Waking it for every batch would waste the CPU time of a lightly loaded client. l.mu must be
+// held.
 func (l *Lane) wakeExtraSender() {
 	if l.extraSenderAsleep && l.isBlocked() {
 		l.extraSenderAsleep = false
@@ -74,7 +79,7 @@ func (l *Lane) wakeExtraSender() {
 	}
 }
 
-// sendExtraBatch passes an extra batch to send, unless none may be sent now.
+// sendExtraBatch builds an extra batch and passes it to send, unless none may be sent now.
 func (l *Lane) sendExtraBatch(conn node.Conn, send func(*batch)) {
 	if !Pipelines(conn) {
 		return

@@ -11,8 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// idleWatchDelay is how long a connection must be idle before the lane starts
-// watching it for a disconnect.
+// idleWatchDelay is how long a connection must be idle before the lane watches it for a disconnect.
 const idleWatchDelay = 20 * time.Millisecond
 
 // waitForWork waits up to limit for the lane to be woken, and reports whether
@@ -42,8 +41,8 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 	return l.waitWhileIdle(ctx, idle, timer)
 }
 
-// waitWhileIdle continues waitForWork while also watching conn for a
-// disconnect.
+// waitWhileIdle is the rest of waitForWork on an idle connection. It waits for l.wake or timer, and
+// returns an error if conn.Idle detects a disconnect or ctx is done.
 func (l *Lane) waitWhileIdle(ctx context.Context, conn optional.Idler, timer clock.Timer) (woken bool, _ error) {
 	idling, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)

@@ -12,21 +12,20 @@ import (
 type Request struct {
 	// Op is the operation to send.
 	Op *node.Op
-	// TokenState tracks the operation's token on the node. It is nil if the
-	// operation does not affect that state.
+	// TokenState tracks Op's lock token on the node. It is nil if Op does not affect that state.
 	TokenState *TokenState
 	// Receiver receives the reply. If nil, the reply is discarded.
 	Receiver Receiver
 	// Node is the node index passed to Receiver.
 	Node int16
 
-	// Lane.mu guards the fields below. The reply is immutable once delivered.
-	state            requestState
-	noResend         bool // must not be resent
-	resent           bool // has been queued for resending
-	firstHadNoEffect bool // its first copy certainly had no effect
-	cleanup          bool // a cleanup release created by the lane
-	reply            *node.Reply
+	// Lane.mu guards the fields below.
+	state            requestState // how far the request has progressed
+	noResend         bool         // was canceled, so it must not be resent after a connection failure
+	resent           bool         // has been queued again after a connection failure
+	firstHadNoEffect bool         // the node rejected the copy sent on the failed connection, without effect
+	cleanup          bool         // a cleanup release created by the lane
+	reply            *node.Reply  // the final reply, or nil; immutable once delivered
 }
 
 // A Receiver collects the replies to an operation that was sent to several nodes.
@@ -36,12 +35,13 @@ type Receiver interface {
 	Deliver(i int, reply *node.Reply, now clock.Instant)
 }
 
-// A TimedReceiver is a Receiver that knows when its call was made. A lane that is behind
-// drops only the calls of such receivers.
+// A TimedReceiver is a Receiver that knows when its round started. A lane that is behind drops only
+// the requests of such receivers.
 type TimedReceiver interface {
 	Started() clock.Instant
 }
 
+// A requestState is the progress of a Request. The package comment describes the values.
 type requestState uint8
 
 const (
@@ -49,14 +49,13 @@ const (
 	queued
 	sent
 	answered
-	unsent // rejected or withdrawn before it was sent
+	unsent
 )
 
 // setsToken reports whether op may put its token on the node, and so needs a release.
 func setsToken(op *node.Op) bool { return op.Kind == node.OpAcquire || op.Kind == node.OpSwap }
 
-// errMaybeOwnKey means that a node denied a resent acquire without reporting
-// the holder.
+// errMaybeOwnKey means that a node denied a resent acquire without reporting the holder.
 var errMaybeOwnKey = errors.New("key is held, possibly by an earlier copy of this request")
 
 // adjustResentReply corrects the reply to a resent operation, whose first copy
@@ -73,11 +72,10 @@ func adjustResentReply(op *node.Op, reply *node.Reply) {
 	}
 }
 
-// plainGrant is the most common reply. It is shared and must not be modified.
+// plainGrant is the most common reply: a grant with no data. It is shared and must not be modified.
 var plainGrant = node.Reply{Vote: quorum.Granted}
 
-// stableReply returns a read-only copy of reply that remains valid after the
-// batch's buffers are reused.
+// stableReply returns a read-only copy of reply that stays valid when the batch's buffers are reused.
 func stableReply(reply *node.Reply) *node.Reply {
 	if *reply == plainGrant {
 		return &plainGrant
@@ -86,8 +84,8 @@ func stableReply(reply *node.Reply) *node.Reply {
 	return &own
 }
 
-// deliverReplies passes each call's reply to its Receiver. Calls without a reply
-// are reported as Unsent with err.
+// deliverReplies passes each request's reply to its Receiver. Requests without a reply are reported
+// as Unsent with err.
 func deliverReplies(requests []*Request, err error, now clock.Instant) {
 	for _, req := range requests {
 		if req.Receiver == nil {

@@ -8,49 +8,48 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A connection can fail while its node is healthy: a load balancer or server
-// timeout closes it when idle, or a firewall silently drops it. Calls in flight
-// therefore do not fail with their connection. They are resent on the next one.
-// Lock tokens make the operations idempotent. An operation that sets a token is resent
-// only if the old connection's commands can no longer run. Otherwise its caller can
-// repeat it with a new token; see IsCutOff.
+// A connection can fail while its node is healthy: a load balancer or server timeout closes it when
+// idle, or a firewall silently drops it. Requests in flight therefore do not fail with their
+// connection. They are resent on the next one. Lock tokens make the operations idempotent. An
+// operation that sets a token is resent only if the old connection's commands can no longer run.
+// Otherwise its caller can repeat it with a new token; see IsCutOff.
 
-// shouldResend reports whether to resend c because err ended the connection
-// before its reply arrived. A call is resent only once, since it may itself be
-// causing the failures. Lane.mu must be held.
+// shouldResend reports whether to resend req because err ended the connection before its reply
+// arrived. A request is resent only once, since it may itself be causing the failures. Lane.mu must
+// be held.
 func (req *Request) shouldResend(reply *node.Reply, err error) bool {
 	silent := reply.Vote == quorum.Unknown && errors.Is(err, reply.Err)
 	return silent && !req.cleanup && !req.resent && !req.noResend
 }
 
-// toleratesLateCopy reports whether c may be resent although the node may yet execute its
+// toleratesLateCopy reports whether req may be resent although the node may yet execute its
 // first copy. Lane.mu must be held.
 func (req *Request) toleratesLateCopy() bool {
 	switch req.Op.Kind {
 	case node.OpExtend, node.OpInspect:
 		return true
-	case node.OpRelease: // unless the acquire may follow it, so that its reply proves nothing
+	case node.OpRelease:
+		// Do not resend it while its acquire may still run: the reply would not prove that the key is gone.
 		return req.TokenState != nil && !req.TokenState.mayOutliveRelease()
 	}
 	return false
 }
 
-// A cutOffError is the failure of a call that was not resent on a working connection.
+// A cutOffError is the failure of a request that lost its connection, and was not resent on the next.
 type cutOffError struct{ error }
 
 func (e cutOffError) Unwrap() error { return e.error }
 
-// IsCutOff reports whether err, from a reply, means that the call's connection has failed
-// but its node has not: the lane has a new connection, on which it could not resend the call.
+// IsCutOff reports whether err, from a reply, means that the request's connection has failed but its
+// node has not: the lane has a new connection, on which it could not resend the request.
 func IsCutOff(err error) bool {
 	_, ok := err.(cutOffError)
 	return ok
 }
 
-// resend moves the calls that got no reply on the previous connection to the
-// front of the queue. Abandoned calls fail instead, as do those that must not run
-// twice if that connection could not be killed. resend returns the failed calls.
-// l.mu must be held.
+// resend moves the requests that got no reply on the previous connection to the front of the queue.
+// Canceled requests fail instead, as do those that must not run twice if that connection could not be
+// killed. resend returns the failed requests. l.mu must be held.
 func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 	var resends []*Request
 	for _, req := range l.unanswered {
@@ -73,7 +72,7 @@ func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 	return failed
 }
 
-// ResendMayRun reports whether g's acquire was sent twice and the node may still run
+// ResendMayRun reports whether ts's acquire was sent twice and the node may still run
 // the second copy. It could then set the key again after another client deleted it.
 func (l *Lane) ResendMayRun(ts *TokenState) bool {
 	l.mu.Lock()

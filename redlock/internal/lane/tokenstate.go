@@ -8,56 +8,53 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A TokenState tracks whether one node may be storing one lock token. It determines
-// whether a release is needed, how long to retry it, and whether the key may be
-// set again. The state transitions are:
+// A TokenState tracks whether one node may be storing one lock token. It determines whether a release
+// is necessary, how long to retry it, and whether the key may be set again.
 //
-//	neverSet ──sent──▶ maybeSet ──denied, or released──▶ gone
-//
-// The zero TokenState represents an unused token. The node's Lane.mu guards all
-// fields, and times are relative to the creation of the lane.
+// The zero TokenState represents an unused token. The node's Lane.mu guards all fields, and times are
+// relative to the creation of the lane.
 type TokenState struct {
-	acquire *Request // the call that sets the key: the original, or the latest restore
+	acquire *Request // the request that sets the key: the original, or the latest restore
 
-	// acquireConn is the connection on which an unanswered acquire was sent, or nil.
-	// extendConn is the same for an unanswered extend.
+	// acquireConn and extendConn are the connections on which an unanswered acquire and an unanswered
+	// extend were sent, or nil.
 	acquireConn, extendConn *connStatus
 
-	confirmed *server // the process that last confirmed the key, or nil if none has since the latest restore
+	confirmed *server // server process that last confirmed the key; nil if none has since the latest restore
 
 	ttl   time.Duration // longest TTL sent to the node
-	since time.Duration // latest time at which the TTL may have started, ignoring calls in flight
+	since time.Duration // latest time at which the TTL may have started, ignoring requests in flight
 
 	retryAt time.Duration // when to send the next cleanup release
 
-	presence       keyPresence
-	releaseOnReply bool  // release the key as soon as the acquire in flight completes
-	inCleanup      bool  // the grant is in Lane.cleanup
-	tries          uint8 // number of cleanup retries, capped at 5
+	presence       keyPresence // whether the node may have the key
+	releaseOnReply bool        // the pending acquire was undone: release the key once it completes
+	inCleanup      bool        // this TokenState is in Lane.cleanup
+	tries          uint8       // number of cleanup retries, capped at 5
 }
 
 // Inherited returns the TokenState for a new token that will replace the token of an
 // existing key. ttl is the longest TTL that the key may already have.
 func Inherited(ttl time.Duration) TokenState { return TokenState{ttl: ttl} }
 
+// A keyPresence is the state of a lock token on a node. The package comment describes the values.
 type keyPresence uint8
 
 const (
-	neverSet keyPresence = iota // the acquire was not sent, or definitely had no effect
-	maybeSet                    // the node may have the key
-	gone                        // the node has confirmed that it does not have the key
+	neverSet keyPresence = iota
+	maybeSet
+	gone
 )
 
-// A connStatus records whether commands sent on a connection may still run. A TokenState
-// refers to it when an operation got no reply on that connection.
+// A connStatus records whether commands sent on a connection may still run. A TokenState refers to it
+// when an operation got no reply on that connection.
 type connStatus struct {
-	fate   fate
-	since  time.Duration // when the fate was determined
-	server *server
+	fate   fate          // whether the connection is open, was killed or could not be killed
+	since  time.Duration // when the next connection replaced it, relative to Lane.createdAt
+	server *server       // the server process at the other end
 }
 
-// A fate describes whether the node may still execute a connection's unread
-// commands.
+// A fate describes whether the node may still execute a connection's unread commands.
 type fate uint8
 
 const (
@@ -66,27 +63,26 @@ const (
 	unkillable             // the commands may run: the connection was replaced but could not be killed
 )
 
-// A server represents one Redis process. When it ends, so do all its
-// connections.
-type server struct{ ended bool }
+// A server represents one Redis process. When it ends, so do all its connections.
+type server struct {
+	ended bool // a later connection has shown that the process restarted
+}
 
-// mayExecute reports whether commands sent on l may still be executed. l may be
-// nil.
+// mayExecute reports whether the node may still execute commands sent on the connection. It returns
+// false if s is nil.
 func (s *connStatus) mayExecute() bool { return s != nil && s.fate != killed && !s.server.ended }
 
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
 func (ts *TokenState) maySetLater() bool { return ts.acquireConn.mayExecute() }
 
-// isSettled reports whether no request that sets the key is queued, in flight or
-// may still be executed.
+// isSettled reports whether no request that sets the key is queued, in flight or may still run.
 func (ts *TokenState) isSettled() bool {
 	return ts.acquire.state != queued && ts.acquire.state != sent && !ts.maySetLater()
 }
 
-// mayOutliveRelease reports whether the acquire could run after a release,
-// because it got no reply on a connection that could not be killed. The release
-// must then be repeated.
+// mayOutliveRelease reports whether the acquire could run after a release, because it got no reply on
+// a connection that could not be killed. The release must then be repeated.
 func (ts *TokenState) mayOutliveRelease() bool {
 	return ts.maySetLater() && ts.acquireConn.fate == unkillable
 }
@@ -113,9 +109,8 @@ func (ts *TokenState) latestExpiry(d clock.Drift) time.Duration {
 	return since + ttl + d.Over(ttl)
 }
 
-// maxLifetime returns the longest time that the node may keep the key. A
-// pending extend doubles it, because the extend could run just before the key
-// expires.
+// maxLifetime returns the longest time that the node may keep the key. A pending extend doubles it,
+// because the extend could run just before the key expires.
 func (ts *TokenState) maxLifetime() time.Duration {
 	if ts.extendConn.mayExecute() {
 		return 2 * ts.ttl
@@ -149,7 +144,7 @@ func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, n
 		return
 	}
 	if cutOff {
-		return // op may still run, so its link must stay recorded
+		return // op may still run, so its connection must stay recorded
 	}
 	switch {
 	case op.Kind == node.OpExtend:
@@ -168,10 +163,9 @@ func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, n
 	}
 }
 
-// Restore queues c, an acquire or swap that sets a key on a node that lacks
-// it, and reports whether c was queued. It returns false if the lane is
-// rejecting calls, or if an earlier acquire may still run, since releasing c
-// would not undo the earlier acquire.
+// Restore queues req, an acquire or swap that sets a key on a node that lacks it, and reports whether
+// req was queued. It returns false if the lane is rejecting requests, or if an earlier acquire may
+// still run, since releasing req would not undo the earlier acquire.
 func (l *Lane) Restore(req *Request, now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,15 +180,15 @@ func (l *Lane) Restore(req *Request, now clock.Instant) bool {
 	return true
 }
 
-// IsSettled reports whether the node can get g's key only through a new call of
-// [Lane.Restore].
+// IsSettled reports whether no acquire of ts is pending or may still run, so that the node can get
+// the key only through a new call of [Lane.Restore].
 func (l *Lane) IsSettled(ts *TokenState) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return ts.isSettled()
 }
 
-// HasConfirmed reports whether the node has confirmed g's key since the latest
+// HasConfirmed reports whether the node has confirmed ts's key since the latest
 // restore, and is not known to have restarted afterward.
 func (l *Lane) HasConfirmed(ts *TokenState) bool {
 	l.mu.Lock()
@@ -202,9 +196,8 @@ func (l *Lane) HasConfirmed(ts *TokenState) bool {
 	return ts.confirmed != nil && !ts.confirmed.ended
 }
 
-// StopAcquire stops g's acquire from being sent or resent, because the lease is
-// passing to another owner. It does not release a key that the node has set or
-// may still set.
+// StopAcquire stops ts's acquire from being sent or resent, but releases no key, because another
+// owner may be using it. The package comment compares it with the alternatives.
 func (l *Lane) StopAcquire(ts *TokenState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -212,8 +205,7 @@ func (l *Lane) StopAcquire(ts *TokenState) {
 	l.dequeue(ts.acquire)
 }
 
-// Adopt records that the node may have the key of c, an acquire that another
-// process sent.
+// Adopt records that the node may have the key of req, an acquire that another process sent.
 func (l *Lane) Adopt(req *Request, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -221,17 +213,16 @@ func (l *Lane) Adopt(req *Request, now clock.Instant) {
 	*req.TokenState = TokenState{acquire: req, presence: maybeSet, ttl: req.Op.TTL, since: l.sinceStart(now)}
 }
 
-// UndoPending cancels g's pending acquire. A queued acquire is dropped, and one in
-// flight is released as soon as its reply arrives. A completed acquire is not
-// undone.
+// UndoPending cancels ts's acquire and releases its key, unless the acquire has already completed.
+// The package comment compares it with the alternatives.
 func (l *Lane) UndoPending(ts *TokenState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.undoPending(ts)
 }
 
-// undoPending implements UndoPending. It returns false if the acquire has completed, so that
-// the caller must release any key itself. l.mu must be held.
+// undoPending implements UndoPending. It returns false if the acquire has completed, so that the
+// caller must release any key itself. l.mu must be held.
 func (l *Lane) undoPending(ts *TokenState) (done bool) {
 	req := ts.acquire
 	if req == nil {
@@ -249,11 +240,11 @@ func (l *Lane) undoPending(ts *TokenState) (done bool) {
 	return false
 }
 
-// Undo cancels g's acquire and releases any key that it has set or may still
-// set. The release is sent before any later call for the same key.
+// Undo cancels ts's acquire and releases any key that it has set or may still
+// set. The release is sent before any later request for the same key.
 //
-// A waiter's acquire is still sent unless the lane is late, because a node that
-// misses it would order its queue differently from the others.
+// The queued acquire of a fair queue's waiter is still sent and then released, unless wouldDelay
+// reports true. A node that missed it would order its fair queue differently from the others.
 func (l *Lane) Undo(ts *TokenState) {
 	l.mu.Lock()
 	if req := ts.acquire; req != nil && req.state == queued && req.Op.Waiter != nil && !l.wouldDelay(req.Op.Key, l.Clock.Now()) {

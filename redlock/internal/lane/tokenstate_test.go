@@ -110,17 +110,17 @@ func TestTokenStateTransitions(t *testing.T) {
 func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
 		before      requestState
-		acquireLink *connStatus
+		acquireConn *connStatus
 		reason      error
 		want        bool
 	}{
 		"queued":                     {before: queued},
-		"sent":                       {before: sent, acquireLink: &connStatus{server: &server{}}},
+		"sent":                       {before: sent, acquireConn: &connStatus{server: &server{}}},
 		"answered":                   {before: answered, want: true},
 		"never sent":                 {before: unsent, want: true},
-		"connection lost":            {before: answered, acquireLink: &connStatus{server: &server{}}},
-		"connection lost and killed": {before: answered, acquireLink: &connStatus{fate: killed, server: &server{}}, want: true},
-		"unkillable":                 {before: answered, acquireLink: &connStatus{fate: unkillable, server: &server{}}},
+		"connection lost":            {before: answered, acquireConn: &connStatus{server: &server{}}},
+		"connection lost and killed": {before: answered, acquireConn: &connStatus{fate: killed, server: &server{}}, want: true},
+		"unkillable":                 {before: answered, acquireConn: &connStatus{fate: unkillable, server: &server{}}},
 		"down":                       {before: answered, reason: errors.New("refused")},
 	} {
 		l := New(nil, Config{Clock: clock.System{}, RejectAfter: time.Hour})
@@ -128,10 +128,10 @@ func TestRestoreRequiresNoPendingAcquire(t *testing.T) {
 		if c.reason != nil {
 			l.state = down
 		}
-		ts := &TokenState{acquire: &Request{state: c.before}, acquireConn: c.acquireLink}
+		ts := &TokenState{acquire: &Request{state: c.before}, acquireConn: c.acquireConn}
 		got := l.Restore(&Request{Op: &node.Op{Kind: node.OpAcquire}, TokenState: ts}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
-			t.Errorf("%s: Restore = %v with %d calls queued, want %v", name, got, len(l.queue), c.want)
+			t.Errorf("%s: Restore = %v with %d requests queued, want %v", name, got, len(l.queue), c.want)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestRejectedResendStillNeedsRelease(t *testing.T) {
 	adjustResentReply(&op, &reply)
 	ts.recordReply(&op, &reply, false, 0)
 	if ts.presence != maybeSet {
-		t.Error("grant is not marked as needing a release")
+		t.Error("token is not marked as needing a release")
 	}
 }
 
@@ -171,7 +171,7 @@ func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
 		}
 		l.Undo(req.TokenState)
 		if req.state != test.want || req.TokenState.releaseOnReply != (test.want == queued) {
-			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, req.state, req.TokenState.releaseOnReply, test.want)
+			t.Errorf("%s: got state %d and releaseOnReply %t, want state %d", name, req.state, req.TokenState.releaseOnReply, test.want)
 		}
 	}
 }

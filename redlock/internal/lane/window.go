@@ -5,12 +5,12 @@ import "time"
 // windowGain is the factor by which a window can grow in one round trip.
 const windowGain = 1.25
 
-// A window decides, from the latencies on a connection, up to how many outstanding operations
-// extra batches may be sent. More of them help if the node's delay is in the path. If its
-// throughput is the limit, they only wait where they can no longer be withdrawn.
+// A window limits the outstanding operations when extra batches are sent. It grows while more load
+// leaves the latency unchanged, as when the delay is in the network. Once the node's throughput is
+// the limit, more operations would only queue at the node, where they cannot be withdrawn.
 type window struct {
 	baseLatency time.Duration // the latency with at most MaxBatchSize operations outstanding
-	capacity    int           // the operations that the node carries in that time
+	capacity    int           // estimated number of operations that the node completes in baseLatency
 }
 
 // observe records the latency of a batch. load is the number of operations that were
