@@ -22,9 +22,9 @@ func (req *Request) shouldResend(reply *node.Reply, err error) bool {
 	return silent && !req.cleanup && !req.resent && !req.noResend
 }
 
-// toleratesLateCopy reports whether req may be resent although the node may yet execute its
+// toleratesDelayedCopy reports whether req may be resent although the node may yet execute its
 // first copy. Lane.mu must be held.
-func (req *Request) toleratesLateCopy() bool {
+func (req *Request) toleratesDelayedCopy() bool {
 	switch req.Op.Kind {
 	case node.OpExtend, node.OpInspect:
 		return true
@@ -53,7 +53,7 @@ func IsCutOff(err error) bool {
 func (l *Lane) resend(previous fate, now clock.Instant) (failed []*Request) {
 	var resends []*Request
 	for _, req := range l.unanswered {
-		unsafeToResend := previous == unkillable && !req.toleratesLateCopy()
+		unsafeToResend := previous == unkillable && !req.toleratesDelayedCopy()
 		if unsafeToResend || req.noResend {
 			l.finishRequest(req, &node.Reply{Vote: quorum.Unknown, Err: cutOffError{l.reason}}, true, l.sinceStart(now))
 			failed = append(failed, req)
