@@ -94,12 +94,12 @@ func TestTokenStateTransitions(t *testing.T) {
 			ts.recordReply(release, denied, false, 10)
 		}, maybeSet, true, true, 9 + minute},
 	} {
-		var g TokenState
-		c.happens(&g, &connStatus{server: &server{}})
-		if g.presence != c.state || g.maySetLater() != c.mayCome || g.mayOutliveRelease() != c.lingers {
-			t.Errorf("%s: got state %d, maySetLater %v, mayOutliveRelease %v; want %d, %v, %v", name, g.presence, g.maySetLater(), g.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
+		var ts TokenState
+		c.happens(&ts, &connStatus{server: &server{}})
+		if ts.presence != c.state || ts.maySetLater() != c.mayCome || ts.mayOutliveRelease() != c.lingers {
+			t.Errorf("%s: got state %d, maySetLater %v, mayOutliveRelease %v; want %d, %v, %v", name, ts.presence, ts.maySetLater(), ts.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
 		}
-		if got := g.latestExpiry(clock.Drift{}) - (clock.Drift{}).Over(g.maxLifetime()); got != c.ends {
+		if got := ts.latestExpiry(clock.Drift{}) - (clock.Drift{}).Over(ts.maxLifetime()); got != c.ends {
 			t.Errorf("%s: got expiry %v, want %v", name, got, c.ends)
 		}
 	}
