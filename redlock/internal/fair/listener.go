@@ -50,8 +50,8 @@ type Listener struct {
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 
-	mu         sync.Mutex // guards the fields below and the places
-	places     map[string]*place
+	mu         sync.Mutex // guards the fields below and the positions
+	positions  map[string]*position
 	lastID     int64
 	subscribed nodeset.Set
 	restarts   []context.CancelFunc // each ends a node's subscription, or the pause after it
@@ -61,14 +61,14 @@ type Listener struct {
 func NewListener(ctx context.Context, cfg Config) *Listener {
 	s := &Listener{
 		cfg: cfg, channel: keyname.ChannelPrefix + rand.Text(),
-		places: make(map[string]*place), restarts: make([]context.CancelFunc, cfg.Nodes.Len()),
+		positions: make(map[string]*position), restarts: make([]context.CancelFunc, cfg.Nodes.Len()),
 	}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
 }
 
-// newPlace returns a place that proposes ticket. It must be followed by removePlace.
-func (s *Listener) newPlace(ticket int64) *place {
+// newPosition returns a position that proposes ticket. It must be followed by removePosition.
+func (s *Listener) newPosition(ticket int64) *position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastID++
@@ -77,15 +77,15 @@ func (s *Listener) newPlace(ticket int64) *place {
 			s.cfg.Group.Go(func() error { s.run(i); return nil })
 		}
 	}
-	p := &place{listener: s, id: s.channel + "." + strconv.FormatInt(s.lastID, 10), changed: make(chan struct{}, 1), highest: ticket}
-	s.places[p.id] = p
+	p := &position{listener: s, id: s.channel + "." + strconv.FormatInt(s.lastID, 10), changed: make(chan struct{}, 1), highest: ticket}
+	s.positions[p.id] = p
 	return p
 }
 
-func (s *Listener) removePlace(p *place) {
+func (s *Listener) removePosition(p *position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.places, p.id)
+	delete(s.positions, p.id)
 }
 
 // Restart subscribes on node i again, because its lane has opened a connection. The node
@@ -153,7 +153,7 @@ func (s *Listener) listen(ctx context.Context, i int) error {
 func (s *Listener) notify(i int, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.places[id]; p != nil {
+	if p := s.positions[id]; p != nil {
 		p.notified = p.notified.With(i)
 		p.signal()
 	}
@@ -169,7 +169,7 @@ func (s *Listener) setSubscribed(i int, up bool) {
 	} else {
 		s.subscribed = s.subscribed.Without(i)
 	}
-	for _, p := range s.places {
+	for _, p := range s.positions {
 		switch {
 		case p.listening.Has(i) == up:
 			continue

@@ -39,7 +39,7 @@ type Waiter struct {
 	listener *Listener
 	key      string
 	shared   bool
-	place    *place // nil while the waiter is not in the queues
+	position *position // nil while the waiter is not in the queues
 
 	// repeats counts the attempts since ahead or holder last changed.
 	repeats int
@@ -62,10 +62,10 @@ func (s *Listener) NewWaiter(key string, shared bool) *Waiter {
 // was outside them. It must not be called once [Config.Group] may have finished, and
 // must be followed by [Waiter.Leave].
 func (w *Waiter) Join() bool {
-	if w.place != nil {
+	if w.position != nil {
 		return false
 	}
-	w.place = w.listener.newPlace(min(max(w.listener.cfg.Clock.Now().Wall().UnixMicro(), 1), MaxTicket))
+	w.position = w.listener.newPosition(min(max(w.listener.cfg.Clock.Now().Wall().UnixMicro(), 1), MaxTicket))
 	return true
 }
 
@@ -73,10 +73,10 @@ func (w *Waiter) Join() bool {
 // node. If that acquire fails, onReply must receive its replies, including late ones.
 // Both results are nil if w is nil or has not joined.
 func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
-	if w == nil || w.place == nil {
+	if w == nil || w.position == nil {
 		return nil, nil
 	}
-	return w.place.beginAttempt()
+	return w.position.beginAttempt()
 }
 
 // AwaitTurn waits until the next attempt is due, ctx is done or [Config.Closing] is
@@ -85,7 +85,7 @@ func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.R
 func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder string) {
 	cfg := &w.listener.cfg
 	begun := cfg.Clock.Now()
-	s := w.place.status()
+	s := w.position.status()
 	w.recordAttempt(s, holder, begun)
 	majority := quorum.Majority(cfg.Nodes.Len())
 	expectsNotification := s.ahead > 0 && (s.listening&voters).Len() >= majority
@@ -115,8 +115,8 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder strin
 			}
 		}
 		select {
-		case <-w.place.changed:
-			s = w.place.status()
+		case <-w.position.changed:
+			s = w.position.status()
 		case <-timer.C():
 			return
 		case <-ctx.Done():
@@ -129,7 +129,7 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder strin
 
 // recordAttempt updates w after an attempt that has failed with status s. holder is as for
 // AwaitTurn.
-func (w *Waiter) recordAttempt(s placeStatus, holder string, now clock.Instant) {
+func (w *Waiter) recordAttempt(s positionStatus, holder string, now clock.Instant) {
 	moved := s.ahead != w.ahead
 	if !w.reserved || moved {
 		w.reservedAt = now
@@ -147,7 +147,7 @@ func (w *Waiter) recordAttempt(s placeStatus, holder string, now clock.Instant) 
 
 // fallbackDelay returns how long to wait for notifications before making an attempt
 // without them. s.ahead must be positive.
-func (w *Waiter) fallbackDelay(s placeStatus, now clock.Instant) time.Duration {
+func (w *Waiter) fallbackDelay(s positionStatus, now clock.Instant) time.Duration {
 	// The seed differs between waiters, and is reproducible under a simulated clock.
 	random := rand.New(rand.NewPCG(uint64(now.Wall().UnixNano()), uint64(s.ticket)))
 	longest := min(time.Duration(s.ahead)*PausePerWaiter, MaxPause)
@@ -163,12 +163,12 @@ func (w *Waiter) fallbackDelay(s placeStatus, now clock.Instant) time.Duration {
 // Leave leaves the queues, if the waiter has joined, without waiting for the replies. An
 // entry that it misses delays the next waiter, as that of a paused process does.
 func (w *Waiter) Leave() {
-	if w.place == nil {
+	if w.position == nil {
 		return
 	}
 	cfg := &w.listener.cfg
-	op := node.Op{Kind: node.OpRelease, Key: w.key, Token: cfg.NewToken(), Fair: true, Shared: w.shared, Waiter: &node.Waiter{ID: w.place.id}}
-	w.listener.removePlace(w.place)
-	w.place = nil
+	op := node.Op{Kind: node.OpRelease, Key: w.key, Token: cfg.NewToken(), Fair: true, Shared: w.shared, Waiter: &node.Waiter{ID: w.position.id}}
+	w.listener.removePosition(w.position)
+	w.position = nil
 	cfg.Nodes.Start(round.Spec{Op: op, Start: cfg.Clock.Now()})
 }

@@ -22,7 +22,7 @@ type overload struct {
 // chooseSuccessor records that a caller has given up its turn, and moves the next one to
 // the front of waiting. It reports whether that one is worth the process's place in the
 // nodes' queues, where a turn that is wasted holds up all other processes.
-func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPlace bool) {
+func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPosition bool) {
 	if wasted {
 		o.arrived = o.arrived && o.wasted > 0
 		o.wasted++

@@ -6,21 +6,21 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A place is a waiting call's entry in the nodes' queues, as far as the call knows it.
-type place struct {
+// A position is a waiting call's entry in the nodes' queues, as far as the call knows it.
+type position struct {
 	listener *Listener
 	id       string
 	changed  chan struct{} // capacity 1; signals a change of the status
 
 	// The fields below are guarded by listener.mu.
-	placeStatus
-	attempts int   // number of attempts made from this place
+	positionStatus
+	attempts int   // number of attempts made from this position
 	highest  int64 // largest ticket that a node has reported, or the proposed one
 	fixed    bool  // a node has answered a proposal, so later attempts send highest as final
 }
 
-// A placeStatus is what a waiter has learned since its latest attempt began.
-type placeStatus struct {
+// A positionStatus is what a waiter has learned since its latest attempt began.
+type positionStatus struct {
 	ticket       int64       // the ticket that the attempt sent
 	listening    nodeset.Set // nodes on which the Locker was subscribed before the attempt
 	ahead        int         // the smallest number of waiters that a node puts first
@@ -31,13 +31,13 @@ type placeStatus struct {
 	unsubscribed bool        // one of the subscriptions in listening has ended
 }
 
-func (p *place) status() placeStatus {
+func (p *position) status() positionStatus {
 	p.listener.mu.Lock()
 	defer p.listener.mu.Unlock()
-	return p.placeStatus
+	return p.positionStatus
 }
 
-func (p *place) signal() { wakeup.Signal(p.changed) }
+func (p *position) signal() { wakeup.Signal(p.changed) }
 
 // beginAttempt implements [Waiter.BeginAttempt].
 //
@@ -45,11 +45,11 @@ func (p *place) signal() { wakeup.Signal(p.changed) }
 // queue. Later attempts send the largest result as final, so that all nodes sort alike
 // and the order does not depend on the clients' clocks. An attempt can be interrupted
 // before any reply, so the proposal is repeated until a node has answered it.
-func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
+func (p *position) beginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
 	p.listener.mu.Lock()
 	defer p.listener.mu.Unlock()
 	p.attempts++
-	p.placeStatus = placeStatus{ticket: p.highest, listening: p.listener.subscribed}
+	p.positionStatus = positionStatus{ticket: p.highest, listening: p.listener.subscribed}
 	attempt, fixed, cfg := p.attempts, p.fixed, &p.listener.cfg
 	entries = make([]node.Waiter, cfg.Nodes.Len())
 	for i := range entries {
