@@ -131,7 +131,7 @@ func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 	signal := make(chan struct{}, 1)
 	r := unsentRound(idleNodes(t, 3), node.OpRelease)
 	for i := range 3 {
-		r.deferVote(i)
+		r.markReleaseWithdrawn(i)
 	}
 	if r.setWaiter(signal) {
 		t.Error("setWaiter = true with all votes deferred, want false")
