@@ -39,7 +39,7 @@ func (r *Round) retryAbsent(ctx context.Context) {
 	if r.hasQuorum(outcome) || ctx.Err() != nil {
 		return
 	}
-	accepting := r.needAbsent()
+	accepting := r.reconnectAbsent()
 	r.reopen(accepting)
 	for _, i := range accepting {
 		r.send(i)
@@ -59,9 +59,9 @@ func (r *Round) hasQuorum(outcome quorum.Outcome) bool {
 	return r.nodes.CanFormQuorum(r.nodes.clock.Now())
 }
 
-// needAbsent tells the lanes of the absent nodes that they are needed, and clears the
+// reconnectAbsent tells the lanes of the absent nodes that they are needed, and clears the
 // marks of markAbsent. It returns the nodes that now accept calls.
-func (r *Round) needAbsent() (accepting []int) {
+func (r *Round) reconnectAbsent() (accepting []int) {
 	r.anyAbsent = false
 	for i, l := range r.nodes.lanes {
 		r.mu.Lock()
