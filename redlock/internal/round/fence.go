@@ -25,14 +25,14 @@ import (
 // Nodes that are behind, or that grant late, are updated in the background.
 func (r *Round) AgreeOnFence(ctx context.Context) (fence.Token, quorum.Outcome, []Result) {
 	top, agreed := r.highestFence()
-	m := &fenceAgreement{claim: r.tracker, fence: top}
+	a := &fenceAgreement{tracker: r.tracker, fence: top}
 	if agreed {
-		r.OnReply(m.raiseNodeFence)
+		r.OnReply(a.raiseNodeFence)
 		return top, quorum.Won, nil
 	}
-	m.stamp = r.nodes.newRound(&Spec{Op: r.tracker.stampOp(top), Start: r.start, Timeout: r.timeout})
-	r.OnReply(m.raiseNodeFence)
-	outcome, votes := m.stamp.Wait(ctx)
+	a.stamp = r.nodes.newRound(&Spec{Op: r.tracker.stampOp(top), Start: r.start, Timeout: r.timeout})
+	r.OnReply(a.raiseNodeFence)
+	outcome, votes := a.stamp.Wait(ctx)
 	return top, outcome, votes
 }
 
@@ -57,33 +57,33 @@ var ErrAbove = errors.New("fence counter is above the chosen fencing token")
 // A fenceAgreement raises the nodes' fence counters to an attempt's fencing
 // token as their acquire replies arrive.
 type fenceAgreement struct {
-	claim *TokenTracker
-	fence fence.Token
-	stamp *Round // nil if a quorum already agrees
+	tracker *TokenTracker
+	fence   fence.Token
+	stamp   *Round // nil if a quorum already agrees
 }
 
 // raiseNodeFence handles node i's reply to the acquire. It raises the node's
 // counter if that is below the fencing token, and arranges for the node's vote
 // in m.stamp, if any.
-func (m *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
-	clock := m.claim.round.nodes.clock
-	below := acquired.Fence != 0 && acquired.Fence < m.fence
-	counts := m.stamp != nil && acquired.Vote == quorum.Granted
+func (a *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
+	clock := a.tracker.round.nodes.clock
+	below := acquired.Fence != 0 && acquired.Fence < a.fence
+	counts := a.stamp != nil && acquired.Vote == quorum.Granted
 	if below && counts {
-		m.stamp.send(i)
+		a.stamp.send(i)
 		return
 	}
 	if below { // quarantined or late, so update the node without waiting
-		m.claim.Stamp(i, m.fence, clock.Now())
+		a.tracker.Stamp(i, a.fence, clock.Now())
 	}
-	if m.stamp == nil {
+	if a.stamp == nil {
 		return
 	}
 	reply := acquired // deliver retains the pointer
-	if counts && !protocol.CountsForFence(acquired.Fence, m.fence) {
+	if counts && !protocol.CountsForFence(acquired.Fence, a.fence) {
 		reply = node.Reply{Vote: quorum.Unknown, Err: ErrAbove}
 	}
-	m.stamp.deliver(i, &reply, clock.Now())
+	a.stamp.deliver(i, &reply, clock.Now())
 }
 
 // ReadFence recovers the fencing token of an inherited lease from the nodes' fence
