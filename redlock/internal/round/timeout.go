@@ -25,10 +25,10 @@ func (w *sleeper) wake() { wakeup.Signal(w.woken) }
 // timer, set to the earliest deadline, because most finish long before it
 // fires.
 type timeouts struct {
-	clock  clock.Clock
-	epoch  clock.Instant
-	wake   chan struct{} // capacity 1
-	unused sync.Pool     // of *sleeper
+	clock    clock.Clock
+	epoch    clock.Instant
+	wake     chan struct{} // capacity 1
+	sleepers sync.Pool     // of *sleeper
 
 	interrupted chan struct{} // closed by interrupt
 
@@ -41,7 +41,7 @@ type timeouts struct {
 func newTimeouts(c clock.Clock) *timeouts {
 	s := &timeouts{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), interrupted: make(chan struct{})}
 	s.ring.prev, s.ring.next = &s.ring, &s.ring
-	s.unused.New = func() any { return &sleeper{woken: make(chan struct{}, 1)} }
+	s.sleepers.New = func() any { return &sleeper{woken: make(chan struct{}, 1)} }
 	return s
 }
 
