@@ -40,7 +40,7 @@ func (r *Round) retryAbsent(ctx context.Context) {
 		return
 	}
 	accepting := r.reconnectAbsent()
-	r.reopen(accepting)
+	r.discardVotes(accepting)
 	for _, i := range accepting {
 		r.send(i)
 	}
@@ -75,9 +75,9 @@ func (r *Round) reconnectAbsent() (accepting []int) {
 	return accepting
 }
 
-// reopen discards the votes of nodes that were never sent the operation, and any outcome
+// discardVotes discards the votes of nodes that were never sent the operation, and any outcome
 // that depends on them. Wait must not have returned that outcome.
-func (r *Round) reopen(nodes []int) {
+func (r *Round) discardVotes(nodes []int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, i := range nodes {

@@ -120,7 +120,7 @@ func (r *Round) readCounters(ctx context.Context) fence.Token {
 		if r.vote(i) == quorum.Granted {
 			read.send(i)
 		} else {
-			read.skip(i, errNotExtended)
+			read.skipNode(i, errNotExtended)
 		}
 	}
 	_, votes := read.Wait(ctx)

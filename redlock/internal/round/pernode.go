@@ -23,9 +23,9 @@ func (n *Nodes) SendPerNode(ctx context.Context, ops [][]node.Op, start clock.In
 	for i, ops := range ops {
 		switch last := len(ops) - 1; {
 		case last < 0:
-			r.skip(i, errNothingToSend)
+			r.skipNode(i, errNothingToSend)
 		case n.lanes[i].Silence(start) >= timeout && n.Unavailable(i, start) == nil:
-			r.skip(i, ErrSilent)
+			r.skipNode(i, ErrSilent)
 		default:
 			for k := range last {
 				n.lanes[i].Submit(&lane.Request{Op: &ops[k]}, start)
