@@ -69,7 +69,7 @@ func TestGoroutinesThatTakeTurnsLeaveGapsButDoNotYield(t *testing.T) {
 			}
 			q.Hold("k", ended{}, clk.Now(), 1)
 			if i == 0 {
-				q.entries["k"].streak.takesTurns = true
+				q.entries["k"].streak.hadLocalWaiter = true
 			}
 			if !q.Free("k", ended{}, clk.Now(), false, false) {
 				gaps++

@@ -30,19 +30,19 @@ const (
 // acquire directly follows the previous release, so other processes would rarely
 // find the key free. Streaks are therefore bounded, as in lock cohorting.
 type streak struct {
-	began, last clock.Instant // when the first lease was won, and when the last one ended
-	leases      int           // number of leases
-	limit       int           // maximum leases; 0 if no other process is known to want the key
-	uncontended int           // number of preceding streaks that saw no competitor
-	takesTurns  bool          // a goroutine has waited for one of the leases
-	restarts    bool          // the duration counts from the next lease
+	began, last    clock.Instant // when the first lease was won, and when the last one ended
+	leases         int           // number of leases
+	limit          int           // maximum leases; 0 if no other process is known to want the key
+	uncontended    int           // number of preceding streaks that saw no competitor
+	hadLocalWaiter bool          // a goroutine has waited for one of the leases
+	restarts       bool          // the duration counts from the next lease
 }
 
 // next returns the streak after one more lease. waiting is the length of the
 // local queue. A lease that took several attempts indicates contention, and
 // starts a new streak sized for the current waiters.
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
-	fresh := streak{began: won, last: won, leases: 1, takesTurns: waiting > 0}
+	fresh := streak{began: won, last: won, leases: 1, hadLocalWaiter: waiting > 0}
 	if attempts > 1 {
 		fresh.limit = min(1+waiting, maxStreakLeases)
 		return fresh
