@@ -55,7 +55,7 @@ func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool)
 	e := q.entries[c.Key]
 	e.readers.following--
 	if e.readers.following == 0 {
-		return Turn{Mine: true, Queued: true, LastFailure: e.latest}, true
+		return Turn{Mine: true, Queued: true, LastFailure: e.lastFailure}, true
 	}
 	return q.await(ctx, c, e, e.waiting.PushFront), false
 }
