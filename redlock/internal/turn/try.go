@@ -35,10 +35,10 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 		if unused && e.streak.hasLapsed(now) {
 			e.streak = streak{}
 		}
-		e.outOfTurn, e.resumes = true, resumes
+		e.outOfTurn, e.countsAsHeld = true, resumes
 		return true, nil
 	case e.try == nil:
-		e.try = &Try{Done: make(chan struct{}), CountsAsHeld: e.resumes}
+		e.try = &Try{Done: make(chan struct{}), CountsAsHeld: e.countsAsHeld}
 	}
 	return false, e.try
 }
