@@ -26,16 +26,16 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	switch {
 	case e.isHeld(now):
 		return false, nil
-	case !e.outOfTurn && e.isAboutToRelease():
+	case !e.tryRunning && e.isAboutToRelease():
 		return false, e.awaitRelease()
-	case !e.outOfTurn:
+	case !e.tryRunning:
 		// The release of the new lease would prolong a lapsed streak. While a goroutine has the
 		// turn, the key is still in demand, and the streak must count toward the next pause.
-		unused := e.holder == nil && !e.trying
+		unused := e.holder == nil && !e.turnTaken
 		if unused && e.streak.hasLapsed(now) {
 			e.streak = streak{}
 		}
-		e.outOfTurn, e.countsAsHeld = true, resumes
+		e.tryRunning, e.countsAsHeld = true, resumes
 		return true, nil
 	case e.try == nil:
 		e.try = &Try{Done: make(chan struct{}), CountsAsHeld: e.countsAsHeld}
@@ -56,6 +56,6 @@ func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) 
 		e.try.Failure, e.try.Timeout = failure, timeout
 		close(e.try.Done)
 	}
-	e.outOfTurn, e.try = false, nil
+	e.tryRunning, e.try = false, nil
 	q.advance(key, e)
 }
