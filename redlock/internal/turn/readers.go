@@ -13,7 +13,7 @@ const maxGroup = 127
 
 // readers is the state of the readers in a key's queue.
 type readers struct {
-	following int           // members of the current group that have not finished their attempt
+	inGroup   int           // members of the current group that have not finished their attempt
 	limit     int           // largest size of the next group
 	admitted  bool          // a reader has acquired the key since the queue was last empty
 	fullSince clock.Instant // when the key was first found full after the latest grant, or zero
@@ -30,11 +30,11 @@ func (q *Queue) Admit(key string, w Wait) bool {
 	e := q.entries[key]
 	e.overload.recordLease(&e.waiting)
 	r := &e.readers
-	for ; r.following < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.following++ {
+	for ; r.inGroup < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.inGroup++ {
 		e.start(Turn{InGroup: true, Wait: w})
 	}
 	r.limit, r.admitted, r.fullSince = min(2*r.limit+1, maxGroup), true, clock.Instant{}
-	return r.following > 0
+	return r.inGroup > 0
 }
 
 // EndGroupAttempt ends the attempt of a member of key's group, and reports whether it was the last.
@@ -43,8 +43,8 @@ func (q *Queue) EndGroupAttempt(key string) (last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.entries[key].readers
-	r.following--
-	return r.following == 0
+	r.inGroup--
+	return r.inGroup == 0
 }
 
 // RequeueReader is like [Queue.EndGroupAttempt] followed by [Queue.Enter], but the caller enters at the
@@ -53,8 +53,8 @@ func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[c.Key]
-	e.readers.following--
-	if e.readers.following == 0 {
+	e.readers.inGroup--
+	if e.readers.inGroup == 0 {
 		return Turn{Mine: true, Queued: true, LastFailure: e.lastFailure}, true
 	}
 	return q.await(ctx, c, e, e.waiting.PushFront), false
