@@ -77,10 +77,10 @@ func (s streak) withContention(waiting int) streak {
 	return s
 }
 
-// leavesGap reports whether the next acquire must wait for the current lease's
+// mustAwaitRelease reports whether the next acquire must wait for the current lease's
 // release to complete. The gap lets a process discover competitors that it does
 // not know about yet.
-func (s streak) leavesGap() bool { return s.limit == 0 && s.leases%freeEvery == freeEvery-1 }
+func (s streak) mustAwaitRelease() bool { return s.limit == 0 && s.leases%freeEvery == freeEvery-1 }
 
 // isContended reports whether another process has recently wanted the key.
 func (s streak) isContended(now clock.Instant) bool {
@@ -101,15 +101,15 @@ func (s streak) shouldYield(now clock.Instant) bool {
 	return s.leases >= s.limit
 }
 
-// gapLeft returns how much longer the key must stay free to complete a yield.
-func (s streak) gapLeft(now clock.Instant) time.Duration {
+// pauseLeft returns how much longer the key must stay free to complete a yield.
+func (s streak) pauseLeft(now clock.Instant) time.Duration {
 	gap := min(max(s.last.Lower(s.began)/maxQuietStreak*Yield, Yield), maxYield)
 	return max(0, gap-now.Lower(s.last))
 }
 
 // hasLapsed reports whether a streak without known competitors is over because
 // the key has already been free for the pause described at Yield.
-func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.gapLeft(now) == 0 }
+func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.pauseLeft(now) == 0 }
 
 // worthSaving reports whether to remember the streak, so that it continues if
 // the key is acquired again, for example by one goroutine in a loop. A loop of
