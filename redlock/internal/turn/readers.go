@@ -31,7 +31,7 @@ func (q *Queue) Admit(key string, w Wait) bool {
 	e.overload.recordLease(&e.waiting)
 	r := &e.readers
 	for ; r.inGroup < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.inGroup++ {
-		e.start(Turn{InGroup: true, Wait: w})
+		e.giveTurn(Turn{InGroup: true, Wait: w})
 	}
 	r.limit, r.admitted, r.fullSince = min(2*r.limit+1, maxGroup), true, clock.Instant{}
 	return r.inGroup > 0
