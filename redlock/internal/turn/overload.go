@@ -16,7 +16,7 @@ type overload struct {
 	wasted        int  // turns wasted since a caller was last served in order
 	arrived       bool // a caller has entered the queue since the first of them
 	newestHasTurn bool // the current turn went to the newest waiter
-	unused        bool // the holder is about to release its lease unused
+	leaseUnused   bool // the holder is about to release its lease unused
 }
 
 // chooseSuccessor records that a caller has given up its turn, and moves the next one to
@@ -39,8 +39,8 @@ func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPositi
 // recordLease records the end of a turn that has produced a lease.
 func (o *overload) recordLease(waiting *list.List) {
 	switch {
-	case o.unused:
-		o.unused = false
+	case o.leaseUnused:
+		o.leaseUnused = false
 		o.chooseSuccessor(waiting, true)
 	case o.newestHasTurn:
 		o.newestHasTurn = false
@@ -55,6 +55,6 @@ func (q *Queue) MarkUnused(key string, h Holder) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e := q.entries[key]; e != nil && e.holder == h {
-		e.overload.unused = true
+		e.overload.leaseUnused = true
 	}
 }
