@@ -53,7 +53,7 @@ func (r Retry) leads() (leads bool, granted uint64) {
 		switch {
 		case v.Vote == quorum.Granted:
 			leads, granted = true, granted|1<<i
-		case v.Vote == quorum.Denied && !r.Previous.names(v.Holder):
+		case v.Vote == quorum.Denied && !r.Previous.hasHolder(v.Holder):
 			leads = false
 		}
 	}

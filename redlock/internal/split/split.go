@@ -70,10 +70,10 @@ type Observations []Observation
 // HasNewHolder reports whether votes name a holder that previous does not. Competitors
 // use a new token for each attempt, so a holder that appears twice is not retrying.
 func (votes Observations) HasNewHolder(previous Observations) bool {
-	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder != "" && !previous.names(v.Holder) })
+	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder != "" && !previous.hasHolder(v.Holder) })
 }
 
-func (votes Observations) names(holder string) bool {
+func (votes Observations) hasHolder(holder string) bool {
 	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder == holder })
 }
 
