@@ -95,9 +95,9 @@ func (a *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
 // that node, or if the key was restored. Once that has happened on a majority, only
 // the previous holder knows the correct value.
 func (r *Round) ReadFence(ctx context.Context) fence.Token {
-	number := r.readCounters(ctx)
-	if number != 0 || r.op.Kind != node.OpSwap {
-		return number
+	fencing := r.readCounters(ctx)
+	if fencing != 0 || r.op.Kind != node.OpSwap {
+		return fencing
 	}
 	// The nodes that replied first have no quorum on the fencing token. Unlike an
 	// extension, a swap cannot be repeated, so wait for the slower nodes.

@@ -23,12 +23,12 @@ func (t *TokenTracker) HasConfirmed(i int) bool {
 // it did. holder is what the node has instead of the token. Restore sends nothing if
 // that is another client's token. In that case, or once the node denies the operation,
 // it calls denied, which must not block. number is the lease's fencing token, or zero.
-func (t *TokenTracker) Restore(i int, holder node.Token, ttl time.Duration, number fence.Token, now clock.Instant, denied func(i int)) bool {
+func (t *TokenTracker) Restore(i int, holder node.Token, ttl time.Duration, fencing fence.Token, now clock.Instant, denied func(i int)) bool {
 	var op node.Op
 	switch holder {
 	case "":
 		op = t.Op(node.OpAcquire, ttl)
-		op.Fence = number
+		op.Fence = fencing
 		op.Restore = op.Fair // reservations would otherwise keep the lease off this node
 	case t.round.op.Previous: // the node missed the swap
 		op = t.Op(node.OpSwap, ttl)

@@ -108,12 +108,12 @@ func (t *TokenTracker) ResendMayRun(i int) bool {
 
 // Stamp raises the key's fence counter on node i to number, without waiting for the
 // reply.
-func (t *TokenTracker) Stamp(i int, number fence.Token, now clock.Instant) {
-	t.round.nodes.lanes[i].Submit(&lane.Request{Op: new(t.stampOp(number))}, now)
+func (t *TokenTracker) Stamp(i int, fencing fence.Token, now clock.Instant) {
+	t.round.nodes.lanes[i].Submit(&lane.Request{Op: new(t.stampOp(fencing))}, now)
 }
 
-func (t *TokenTracker) stampOp(number fence.Token) node.Op {
+func (t *TokenTracker) stampOp(fencing fence.Token) node.Op {
 	op := t.Op(node.OpStamp, 0)
-	op.Fence = number
+	op.Fence = fencing
 	return op
 }
