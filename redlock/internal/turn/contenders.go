@@ -45,12 +45,12 @@ type Reply struct {
 	Holder string // digest of the token that it reported, or ""
 }
 
-// While the lock keeps changing holders, the limit on Failures is baseFailureLimit minus
-// the number of changes, but at least minFailureLimit. With the default backoff, a waiter
+// While the lock keeps changing holders, the limit on Failures is baseStepLimit minus
+// the number of changes, but at least minStepLimit. With the default backoff, a waiter
 // pauses for up to 32 ms after one change, and up to 8 ms after many.
 const (
-	baseFailureLimit = 5
-	minFailureLimit  = 2
+	baseStepLimit = 5
+	minStepLimit  = 2
 )
 
 // allNodesInterval is the number of holder changes, or of attempts that see no change,
@@ -71,7 +71,7 @@ func NewContenders(key string) Contenders { return Contenders{key: key, BackoffS
 // node first, and the backoff skips its shortest delays.
 func (r *Contenders) AssumeContended() {
 	r.staged = true
-	r.BackoffStep = baseFailureLimit - 2
+	r.BackoffStep = baseStepLimit - 2
 }
 
 // Blocker returns a node that keeps reporting the same holder, if the other nodes that reply
@@ -185,7 +185,7 @@ func (r *Contenders) Learn(replies []Reply) {
 	if changed {
 		r.holderChanges++
 		r.pollsSinceChange = 0
-		limit := max(minFailureLimit, baseFailureLimit-r.holderChanges)
+		limit := max(minStepLimit, baseStepLimit-r.holderChanges)
 		r.BackoffStep = min(r.BackoffStep, limit)
 		quorumCheckDue := r.holderChanges%allNodesInterval == 0
 		r.staged = quorumPossible && !quorumCheckDue
@@ -196,7 +196,7 @@ func (r *Contenders) Learn(replies []Reply) {
 	if r.holderChanges == 0 || !quorumPossible {
 		return
 	}
-	limit := max(minFailureLimit+1, baseFailureLimit-r.holderChanges)
+	limit := max(minStepLimit+1, baseStepLimit-r.holderChanges)
 	limit += r.pollsSinceChange / pollsPerStep
 	r.BackoffStep = min(r.BackoffStep, limit)
 	// The reported lock token may be a stale one that only the first node has. Check the
