@@ -21,9 +21,9 @@ const (
 	MaxPause       = 2 * time.Second
 )
 
-// turnLapse is the time after which an unused turn has ended. The margin covers the
+// reservationLapse is the time after which an unused turn has ended. The margin covers the
 // nodes' rounding.
-const turnLapse = node.TurnTime + 10*time.Millisecond
+const reservationLapse = node.TurnTime + 10*time.Millisecond
 
 // MaxTicket leaves room below 2^53, where Lua's numbers lose precision.
 const MaxTicket = 1 << 52
@@ -154,8 +154,8 @@ func (w *Waiter) fallbackDelay(s positionStatus, now clock.Instant) time.Duratio
 	delay := time.Duration(random.Int64N(int64(longest)))
 	// No waiter is notified when a turn ends unused, so check then, and once more in case
 	// that was early. A longer reservation is that of a writer that waits for readers.
-	if waited := now.Lower(w.reservedAt); w.reserved && waited < 2*turnLapse {
-		delay = turnLapse - waited%turnLapse
+	if waited := now.Lower(w.reservedAt); w.reserved && waited < 2*reservationLapse {
+		delay = reservationLapse - waited%reservationLapse
 	}
 	return delay
 }
