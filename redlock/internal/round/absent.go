@@ -7,11 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A node is absent from a round if its lane has rejected the call. That lane may be pausing
-// between attempts to connect although the node is back. A round that the other nodes
-// cannot decide therefore tells the lane that it is needed, and submits the call again.
+// The lane of an absent node may be pausing between connection attempts although the node is back. If
+// the other nodes cannot decide a round, it therefore asks that lane to reconnect now, and submits the
+// request again.
 
-// markAbsent records that node i's lane has rejected the call. It ignores a release, which
+// markAbsent records that node i's lane has rejected the request. It ignores a release, which
 // the lane retries itself, and a stamp, which other goroutines send to nodes that have just
 // replied.
 func (r *Round) markAbsent(i int) {
@@ -23,10 +23,10 @@ func (r *Round) markAbsent(i int) {
 	r.records[i].absent, r.anyAbsent = true, true
 }
 
-// retryAbsent waits for the other nodes, and then submits the call again to the absent
-// nodes whose lanes accept it. It waits for at most half of the timeout, to leave them time
-// in case one of the others hangs. The nodes stay absent if the round has reached its goal
-// without an outcome, if it has a quorum, or if ctx is done.
+// retryAbsent waits for the other nodes, then asks the absent nodes' lanes to reconnect, and submits
+// the request again to those that accept it. It waits for at most half of the timeout, to leave the
+// absent nodes time if another node hangs. It retries nothing if the round has reached its goal without
+// an outcome, if it has a quorum, or if ctx is done.
 func (r *Round) retryAbsent(ctx context.Context) {
 	r.await(ctx, r.timeout/2)
 	r.mu.Lock()
@@ -46,8 +46,8 @@ func (r *Round) retryAbsent(ctx context.Context) {
 	}
 }
 
-// hasQuorum reports whether a round with the given outcome was decided by nodes that may
-// vote.
+// hasQuorum reports whether nodes that may vote have decided the round with outcome, so that the absent
+// nodes need no retry.
 func (r *Round) hasQuorum(outcome quorum.Outcome) bool {
 	switch {
 	case outcome != quorum.Won && outcome != quorum.Refused:
@@ -55,12 +55,12 @@ func (r *Round) hasQuorum(outcome quorum.Outcome) bool {
 	case outcome == quorum.Won && r.op.Kind != node.OpInspect:
 		return true
 	}
-	// The ballot includes the denials and readings of quarantined nodes.
+	// Denials and OpInspect replies count even from quarantined nodes, so check the nodes too.
 	return r.nodes.CanFormQuorum(r.nodes.clock.Now())
 }
 
-// reconnectAbsent tells the lanes of the absent nodes that they are needed, and clears the
-// marks of markAbsent. It returns the nodes that now accept calls.
+// reconnectAbsent asks the lanes of the absent nodes to reconnect now, and clears the marks of
+// markAbsent. It returns the nodes whose lanes now accept requests.
 func (r *Round) reconnectAbsent() (accepting []int) {
 	r.anyAbsent = false
 	for i, l := range r.nodes.lanes {

@@ -22,9 +22,10 @@ func (n *Nodes) Close() {
 // checksPerTimeout is how often AbandonStragglers examines the lanes in each timeout.
 const checksPerTimeout = 8
 
-// AbandonStragglers stops each lane that has had timeout to finish, or whose node has been
-// silent for that long, as soon as it has no key to release that may block another client. It
-// returns when ctx is done. Call it after [Nodes.Close], when no round is being waited for.
+// AbandonStragglers keeps slow nodes from delaying shutdown. It stops a lane once timeout has passed or
+// its node has been silent for that long, unless the lane has yet to release a key that may block
+// another client. It returns when ctx is done. Call it after [Nodes.Close], when no round is being
+// waited for.
 func (n *Nodes) AbandonStragglers(ctx context.Context, timeout time.Duration) {
 	for start := n.clock.Now(); ; {
 		now := n.clock.Now()
@@ -51,8 +52,8 @@ func (n *Nodes) AbandonStragglers(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// blockingLocks returns, for each node, the result of [lane.Lane.Unreleased] without the locks
-// that a majority lacks. No release is added after Close, so the lanes can be read in turn.
+// blockingLocks returns each lane's [lane.Lane.Unreleased] locks, except those that a majority lacks,
+// which block nobody. No release is added after Close, so it can read one lane at a time.
 func (n *Nodes) blockingLocks() []map[lane.Lock]time.Duration {
 	locks, copies := make([]map[lane.Lock]time.Duration, n.Len()), make(map[lane.Lock]int)
 	for i, l := range n.lanes {

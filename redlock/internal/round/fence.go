@@ -10,16 +10,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// AgreeOnFence chooses the fencing token for an acquire that has won, and makes sure
-// that a quorum has recorded it within the acquire's timeout. The other results are
-// as for [Round.Wait].
+// AgreeOnFence chooses the fencing token for an acquire that has won, and makes sure that a quorum has
+// recorded it within the acquire's timeout. The other results are as for [Round.Wait].
 //
-// Each node raised its fence counter when it granted the key, and the highest
-// result becomes the fencing token. A node counts toward the quorum only if
-// this attempt set its counter to exactly that value while holding the key
-// there, by the acquire or by a later OpStamp. A counter that is merely high
-// enough proves nothing: another attempt may have raised it and counted the
-// same node toward its own quorum.
+// Each node raised its fence counter when it granted the key, and the highest result becomes the
+// fencing token. A node counts toward the quorum only if this attempt set its counter to exactly that
+// value while holding the key there, by the acquire or by a later OpStamp. A counter that is merely
+// high enough proves nothing: another attempt may have raised it and counted the same node toward its
+// own quorum.
 //
 // If a quorum already returned the highest value, there is no second round.
 // Nodes that are behind, or that grant late, are updated in the background.
@@ -57,14 +55,14 @@ var ErrAbove = errors.New("fence counter is above the chosen fencing token")
 // A fenceAgreement raises the nodes' fence counters to an attempt's fencing
 // token as their acquire replies arrive.
 type fenceAgreement struct {
-	tracker *TokenTracker
-	fence   fence.Token
-	stamp   *Round // nil if a quorum already agrees
+	tracker *TokenTracker // of the acquire
+	fence   fence.Token   // the chosen fencing token
+	stamp   *Round        // the OpStamp round; nil if a quorum already returned fence
 }
 
 // raiseNodeFence handles node i's reply to the acquire. It raises the node's
 // counter if that is below the fencing token, and arranges for the node's vote
-// in m.stamp, if any.
+// in a.stamp, if any.
 func (a *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
 	clock := a.tracker.round.nodes.clock
 	below := acquired.Fence != 0 && acquired.Fence < a.fence
@@ -110,9 +108,8 @@ var errNotExtended = errors.New("fence counter not read because the node did not
 
 // readCounters returns the value that the fence counters of a quorum have, or zero.
 //
-// It reads a counter by repeating the acquire, which changes nothing on a node
-// that already holds the token. It skips nodes that did not grant r, because they
-// would set the key and raise the counter.
+// It reads a counter by repeating the acquire, which changes nothing on a node that already holds the
+// lock token. It skips nodes that did not grant r, which would set the key and raise the counter.
 func (r *Round) readCounters(ctx context.Context) fence.Token {
 	read := new(Round) // sets no token, so it needs no tracker
 	read.init(r.nodes, &Spec{Op: r.tracker.Op(node.OpAcquire, r.op.TTL), Start: r.start, Timeout: 2 * r.timeout, Goal: AllVoted}, nil)

@@ -11,20 +11,21 @@ import (
 // This file predicts whether nodes will vote in time. A wrong prediction costs time,
 // never safety.
 
-// RecordUnanswered records that a round has waited for d without replies from a majority.
+// RecordUnanswered tells AreTooSlow that a round waited for d without replies from a majority.
 func (n *Nodes) RecordUnanswered(d time.Duration) {
 	if int64(d) > n.unanswered.Load() {
 		n.unanswered.Store(int64(d))
 	}
 }
 
-// RecordAnswered records that a majority replies again.
+// RecordAnswered undoes RecordUnanswered, because a majority replies again.
 func (n *Nodes) RecordAnswered() { n.unanswered.Store(0) }
 
-// AreTooSlow reports whether a round is likely to get too few votes, because the nodes'
-// latest replies took longer than timeout, or because a round has waited in vain for about
-// as long as this one can. That is left, which may be less than timeout. One slow reply is
-// too little evidence against such a round, because a check would use up its time.
+// AreTooSlow reports whether an attempt would probably time out. left is the caller's remaining time,
+// at most timeout. It reports true if an earlier round went unanswered for about left, or if some
+// node's latest reply took longer than timeout and the other nodes that can vote are no majority. It
+// does not compare latencies with left: one slow reply is too little evidence to make the caller spend
+// that time on a latency check.
 func (n *Nodes) AreTooSlow(timeout, left time.Duration) bool {
 	if waited := time.Duration(n.unanswered.Load()); waited > 0 && left <= waited+waited/8 {
 		return true
@@ -41,7 +42,7 @@ func (n *Nodes) AreTooSlow(timeout, left time.Duration) bool {
 	return timely < quorum.Majority(n.Len())
 }
 
-// RoundTrip returns the time in which a majority has most recently replied.
+// RoundTrip returns the time that a majority needs to reply, going by each node's latest latency.
 func (n *Nodes) RoundTrip() time.Duration {
 	latencies := make([]time.Duration, n.Len())
 	for i, l := range n.lanes {
@@ -51,15 +52,15 @@ func (n *Nodes) RoundTrip() time.Duration {
 	return latencies[quorum.Majority(n.Len())-1]
 }
 
-// CanGoFirst reports whether node i is fit to be the first node of a staged round: its vote
-// would count, and it has no request that such a round would have stopped waiting for.
+// CanGoFirst reports whether node i is fit to be the first node of a staged round: its vote would
+// count, and it has not been silent for longer than such a round would wait (see firstTimeout).
 func (n *Nodes) CanGoFirst(i int) bool {
 	now := n.clock.Now()
 	return n.CannotVote(i, now) == nil && n.lanes[i].Silence(now) <= n.firstTimeout(i)
 }
 
-// IsPrompt reports whether node i's vote would count, and no reply is much later than usual for
-// that node. Unlike with CanGoFirst, it may be far slower than the others.
+// IsPrompt reports whether node i's vote would count, and it has not been silent for much longer than
+// its own latency. Unlike with CanGoFirst, the node may be far slower than the others.
 func (n *Nodes) IsPrompt(i int) bool {
 	now := n.clock.Now()
 	return n.CannotVote(i, now) == nil && n.lanes[i].Silence(now) <= allowanceFor(n.lanes[i].Latency())
@@ -76,4 +77,5 @@ func (n *Nodes) firstTimeout(i int) time.Duration {
 	return allowanceFor(usual)
 }
 
+// allowanceFor returns how long to wait for a node with the given latency before calling it slow.
 func allowanceFor(latency time.Duration) time.Duration { return max(50*time.Millisecond, 3*latency) }

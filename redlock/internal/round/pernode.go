@@ -14,7 +14,7 @@ var errNothingToSend = errors.New("not sent a request")
 
 // SendPerNode sends ops[i] to node i, in order, and returns each node's vote on its last
 // operation. It waits for all of them, until timeout has passed since start. It skips a node
-// that has no operations, or has already been silent for that long.
+// that has no operations, or has already been silent for timeout.
 //
 // The operations create no [TokenTracker], so nothing undoes them.
 func (n *Nodes) SendPerNode(ctx context.Context, ops [][]node.Op, start clock.Instant, timeout time.Duration) []Result {

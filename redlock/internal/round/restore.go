@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// IsSettled reports whether node i can get the key only through [Claim.Restore].
+// IsSettled reports whether no request that sets the key on node i is queued, in flight or able to run
+// later. The node can then get the key only through [TokenTracker.Restore].
 func (t *TokenTracker) IsSettled(i int) bool { return t.round.nodes.lanes[i].IsSettled(&t.states[i]) }
 
 // HasConfirmed reports whether node i has confirmed the key since the latest restore,
@@ -19,10 +20,10 @@ func (t *TokenTracker) HasConfirmed(i int) bool {
 	return t.round.nodes.lanes[i].HasConfirmed(&t.states[i])
 }
 
-// Restore queues an operation that sets the key for ttl on node i, and reports whether
-// it did. holder is what the node has instead of the token. Restore sends nothing if
-// that is another client's token. In that case, or once the node denies the operation,
-// it calls denied, which must not block. number is the lease's fencing token, or zero.
+// Restore queues an operation that sets the key for ttl on node i, and reports whether it did. holder
+// is the lock token that the node has instead, or "". fencing is the lease's fencing token, or zero. If
+// holder is another client's, Restore sends nothing and calls denied. It also calls denied if the node
+// denies the operation. denied must not block.
 func (t *TokenTracker) Restore(i int, holder node.Token, ttl time.Duration, fencing fence.Token, now clock.Instant, denied func(i int)) bool {
 	var op node.Op
 	switch holder {

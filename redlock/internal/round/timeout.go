@@ -8,32 +8,31 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/wakeup"
 )
 
-// A sleeper wakes a call that is waiting for a round. Sleepers are pooled,
-// because they would otherwise be a large part of a round's allocations.
+// A sleeper is the deadline and wake-up channel of a goroutine that waits for a round. Sleepers are
+// pooled, because they would otherwise be a large part of a round's allocations.
 type sleeper struct {
-	woken chan struct{} // capacity 1
+	woken chan struct{} // capacity 1; signaled at the round's goal, the deadline or an interrupt
 
 	// The fields below are guarded by timeouts.mu.
-	due           time.Duration
-	interruptible bool // also wake the call in timeouts.interrupt
-	prev, next    *sleeper
+	due           time.Duration // the deadline, relative to timeouts.epoch
+	interruptible bool          // timeouts.interrupt wakes this sleeper too
+	prev, next    *sleeper      // neighbors in timeouts.ring
 }
 
 func (w *sleeper) wake() { wakeup.Signal(w.woken) }
 
-// timeouts times out the calls that are waiting for rounds. They share one
-// timer, set to the earliest deadline, because most finish long before it
-// fires.
+// timeouts wakes the goroutines that wait for rounds at their deadlines. They share one timer, set to
+// the earliest deadline, because most finish long before it fires.
 type timeouts struct {
 	clock    clock.Clock
-	epoch    clock.Instant
-	wake     chan struct{} // capacity 1
-	sleepers sync.Pool     // of *sleeper
+	epoch    clock.Instant // the time from which deadlines are measured
+	wake     chan struct{} // capacity 1; tells run that the earliest deadline has changed
+	sleepers sync.Pool     // of idle *sleeper
 
 	interrupted chan struct{} // closed by interrupt
 
 	mu      sync.Mutex    // guards the fields below and the sleepers in ring
-	ring    sleeper       // sentinel of a circular list sorted by deadline
+	ring    sleeper       // sentinel of the circular list of registered sleepers, sorted by deadline
 	next    time.Duration // when the timer fires, relative to epoch; zero if idle
 	closing bool          // interrupt has been called
 }
@@ -104,7 +103,7 @@ func (s *timeouts) run(stop <-chan struct{}) {
 	}
 }
 
-// wakeDue wakes the sleepers whose deadlines have passed. It returns the time
+// wakeDue wakes the sleepers that are due at time at, which is relative to s.epoch. It returns the time
 // until the next deadline, or zero if there is none.
 func (s *timeouts) wakeDue(at time.Duration) time.Duration {
 	s.mu.Lock()

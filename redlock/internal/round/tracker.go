@@ -14,13 +14,13 @@ import (
 // A TokenTracker tracks which nodes may hold one lock token, from the round that set the
 // token until it is released or undone. It is safe for concurrent use.
 type TokenTracker struct {
-	round  Round             // sets the token; stored here to save an allocation
-	states []lane.TokenState // one per node, owned by that node's lane
-	inline [inlineNodes]lane.TokenState
+	round  Round                        // the round that sets the token; stored here to save an allocation
+	states []lane.TokenState            // whether each node may store the token; owned by that node's lane
+	inline [inlineNodes]lane.TokenState // backs states, to save an allocation
 
-	// These fields of the Spec apply only to an acquire.
-	nodeTimeout time.Duration
-	previous    split.Observations
+	// These fields apply only to an acquire, whose awaitSplit reads them.
+	nodeTimeout time.Duration      // Spec.NodeTimeout
+	previous    split.Observations // Spec.Previous: the votes of the call's previous attempt
 }
 
 // newTracker returns the tracker of s.Op. The caller must initialize its round.
@@ -49,7 +49,7 @@ func (n *Nodes) Adopt(acquire node.Op) *TokenTracker {
 // Token returns the tracker's lock token.
 func (t *TokenTracker) Token() node.Token { return t.round.op.Token }
 
-// Op returns a new operation with the tracker's key, token and fence counter.
+// Op returns a new operation on the tracked key, with its lock token, mode and fence counter.
 func (t *TokenTracker) Op(kind node.OpKind, ttl time.Duration) node.Op {
 	op := t.round.op
 	op.Kind, op.TTL, op.Fence, op.Previous = kind, ttl, 0, ""
@@ -67,8 +67,8 @@ func (t *TokenTracker) Undo() {
 	}
 }
 
-// UndoPrevious releases the previous token on the nodes that missed a swap.
-// It does nothing for other trackers.
+// UndoPrevious releases the lock token that an OpSwap replaces, on the nodes that have not granted the
+// swap. It does nothing if t was created by another operation.
 func (t *TokenTracker) UndoPrevious() {
 	swap := &t.round
 	if swap.op.Kind != node.OpSwap {
@@ -84,16 +84,14 @@ func (t *TokenTracker) UndoPrevious() {
 	}
 }
 
-// UndoPending undoes the acquires that are queued or in flight, but not those that have
-// completed.
+// UndoPending is like Undo, but only for the nodes whose acquire is still queued or in flight.
 func (t *TokenTracker) UndoPending() {
 	for i, lane := range t.round.nodes.lanes {
 		lane.UndoPending(&t.states[i])
 	}
 }
 
-// StopAcquire stops the acquire from being sent or resent to any node. It does not delete
-// the key.
+// StopAcquire stops the acquire from being sent or resent to any node. It does not delete the key.
 func (t *TokenTracker) StopAcquire() {
 	for i, lane := range t.round.nodes.lanes {
 		lane.StopAcquire(&t.states[i])
@@ -106,12 +104,12 @@ func (t *TokenTracker) ResendMayRun(i int) bool {
 	return t.round.nodes.lanes[i].ResendMayRun(&t.states[i])
 }
 
-// Stamp raises the key's fence counter on node i to number, without waiting for the
-// reply.
+// Stamp raises the key's fence counter on node i to fencing, without waiting for the reply.
 func (t *TokenTracker) Stamp(i int, fencing fence.Token, now clock.Instant) {
 	t.round.nodes.lanes[i].Submit(&lane.Request{Op: new(t.stampOp(fencing))}, now)
 }
 
+// stampOp returns the operation that raises the key's fence counter to fencing.
 func (t *TokenTracker) stampOp(fencing fence.Token) node.Op {
 	op := t.Op(node.OpStamp, 0)
 	op.Fence = fencing

@@ -33,7 +33,7 @@ func unsentRound(n *Nodes, kind node.OpKind) *Round {
 	return n.newRound(&Spec{Op: node.Op{Kind: kind, Key: "k", Token: "t", TTL: time.Minute}, Start: n.clock.Now()})
 }
 
-// A pooled waiter must not carry a signal over to its next call, whether the
+// A pooled sleeper must not carry a signal over to its next call, whether the
 // previous wait ended with a reply, a timeout, cancellation, or all three.
 func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 	n := idleNodes(t, 1)
@@ -134,7 +134,7 @@ func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 		r.markReleaseWithdrawn(i)
 	}
 	if r.setWaiter(signal) {
-		t.Error("setWaiter = true with all votes deferred, want false")
+		t.Error("setWaiter = true with all releases withdrawn, want false")
 	}
 	if outcome, _ := r.finish(); outcome != quorum.Won {
 		t.Errorf("got outcome %v, want Won", outcome)
