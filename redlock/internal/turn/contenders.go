@@ -8,12 +8,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
 )
 
-// AllNodes is the result of [Contenders.First] that means to contact all nodes at
-// once.
+// AllNodes is the result of [Contenders.First] that means to contact all nodes at once.
 const AllNodes = -1
 
-// Contenders tracks the competing clients that a process has observed while it waits
-// for a key.
+// Contenders tracks the competing clients that a process has observed while it polls for a key. It
+// chooses the backoff, and the node to query first. It is not safe for concurrent use.
 //
 // When a lock changes holders quickly, a waiter must poll often, and most polls
 // fail. All waiters therefore try the same node first, and contact the others
@@ -33,21 +32,21 @@ type Contenders struct {
 
 	// The history of the key. Attempts in which no node reported a holder do not count.
 	attemptHolders   []string // the holder that each node reported to the latest attempt, or ""
-	holderChanges    int      // number of attempts that have observed a change
-	pollsSinceChange int      // number of attempts after the latest of those, or of all if there is none
+	holderChanges    int      // number of attempts that have found a different holder
+	pollsSinceChange int      // attempts since the holder last changed, or all of them if it never has
 }
 
 // A Reply is what an attempt has learned about one node. It is zero if the attempt did
 // not query or await the node.
 type Reply struct {
-	Voted  bool   // it granted or denied
-	Failed bool   // it could not vote, or did not in time
-	Holder string // digest of the token that it reported, or ""
+	Voted  bool   // the node granted or denied
+	Failed bool   // the node could not vote, or did not in time
+	Holder string // digest of the lock token that the node reported, or ""
 }
 
-// While the lock keeps changing holders, the limit on Failures is baseStepLimit minus
-// the number of changes, but at least minStepLimit. With the default backoff, a waiter
-// pauses for up to 32 ms after one change, and up to 8 ms after many.
+// While the lock keeps changing holders, the limit on BackoffStep is baseStepLimit minus the number of
+// changes, but at least minStepLimit. With the default backoff, a waiter pauses for up to 32 ms after
+// one change, and up to 8 ms after many.
 const (
 	baseStepLimit = 5
 	minStepLimit  = 2
@@ -57,11 +56,9 @@ const (
 // after which a waiter that tries one node first contacts all nodes once.
 const allNodesInterval = 8
 
-// pollsPerStep is how many attempts must see the same holder for the limit on
-// Failures to rise by one. With the default backoff, a waiter's longest pause
-// then grows by about Yield for each second that the key is held. So does the
-// time for which the holder leaves the key free afterward, so a waiter rarely
-// misses it.
+// pollsPerStep is how many attempts must see the same holder for the limit on BackoffStep to rise by
+// one. With the default backoff, a waiter's longest pause then grows by about Yield for each second
+// that the key is held. So does the holder's yield afterward, so a waiter rarely misses it.
 const pollsPerStep = 128
 
 // NewContenders returns the initial state for attempts on key.
@@ -74,10 +71,10 @@ func (r *Contenders) AssumeContended() {
 	r.BackoffStep = baseStepLimit - 2
 }
 
-// Blocker returns a node that keeps reporting the same holder, if the other nodes that reply
-// promptly are no majority. An attempt cannot succeed until that node grants, and would only
-// take the nodes on which the holder must restore its key. There is no blocker while too few
-// nodes can vote, so that an attempt reports the outage.
+// Blocker returns a node that must grant before the next attempt queries the others, if there is one.
+// Such a node keeps reporting the same holder, and the other prompt nodes are no majority. Without its
+// grant, an attempt would fail and only take the nodes on which the holder must restore its key. There
+// is no blocker while too few nodes can vote, so that an attempt reports the outage.
 func (r *Contenders) Blocker(nodes int, canVote, isPrompt func(i int) bool) (node int, ok bool) {
 	if r.sameHolder == 0 {
 		return 0, false
@@ -130,8 +127,8 @@ func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
 	case voters >= majority && r.staged:
 		return first
 	case voters == majority && r.pollsSinceChange < bareMajorityPolls && !checkDue:
-		// Every vote is needed. The first node's denial is then final, and an attempt on
-		// the others could only defeat the competitor that has that node.
+		// A quorum takes every voter, so the first node's denial is final. An attempt on the others
+		// could only defeat the competitor that has that node.
 		return first
 	}
 	return AllNodes
@@ -152,15 +149,14 @@ func FirstNode(key string, nodes int) int {
 	return int(h.Sum32() % uint32(nodes))
 }
 
-// Learn updates r after a failed attempt. replies has one element for each node. Learn
-// sets Failures, which determines the next pause, and decides whether the next attempt is
-// staged, that is, tries one node first. [Contenders.First] can overrule that decision.
+// Learn updates r after a failed attempt. replies has one element for each node. Learn sets
+// BackoffStep, which determines the next pause, and decides whether the next attempt is staged, that
+// is, tries one node first. [Contenders.First] can overrule that decision.
 //
-// By default, Failures rises by one and the next attempt is not staged. That suits an
-// outage, or a key that stays with one holder. The exceptions need a reply that names a
-// holder:
+// By default, BackoffStep rises by one and the next attempt is not staged. That suits an outage, or a
+// key that stays with one holder. The exceptions need a reply that names a holder:
 //
-//   - The holder has changed. Failures is then limited, and the limit drops with each
+//   - The holder has changed. BackoffStep is then limited, and the limit drops with each
 //     change so that long-time waiters do not starve.
 //   - The holder has not changed now but has before, and the nodes that did not fail are
 //     a majority. The limit then rises slowly for as long as the holder stays.
@@ -232,9 +228,9 @@ func (r *Contenders) recordReplies(replies []Reply) (holders []string, failed in
 	return holders, failed
 }
 
-// holderChanged reports whether the holder differs between two attempts, according
-// to the first node, counting from index first, that reported one to both. It reports
-// false if there is no such node, as when before is nil.
+// holderChanged reports whether the holder differs between two attempts. It compares one node: the
+// first, starting at index first, that reported a holder to both. It reports false if there is no such
+// node, as when before is nil.
 //
 // Two nodes are never compared, because one may have a stale token. Nor can the node
 // be fixed in advance: an attempt ends once a majority has denied it, so the nodes

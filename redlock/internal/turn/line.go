@@ -12,16 +12,16 @@ import (
 //
 // The zero Lines is empty. It is safe for concurrent use.
 type Lines[K comparable, V any] struct {
-	mu    sync.Mutex // guards lines and their waiters
-	lines map[K]*Line[V]
+	mu    sync.Mutex     // guards lines and their waiters
+	lines map[K]*Line[V] // the lines that have waiters
 }
 
-// A Line is the waiters for one key. Once it is empty, it has ended and stays empty.
+// A Line is the local queue of one key in [Lines]. Once it is empty, it has ended and stays empty.
 type Line[V any] struct {
-	mu      *sync.Mutex // that of the Lines
-	waiting list.List   // one chan V of capacity 1 per waiter
-	reason  V           // see Explain
-	end     func()
+	mu      *sync.Mutex   // Lines.mu; guards waiting and reason
+	waiting list.List     // one chan V of capacity 1 per waiter
+	reason  V             // why the server has no value yet; set by Explain
+	end     func()        // removes the line from its Lines and cancels its server
 	served  chan struct{} // closed when the server has returned
 }
 
@@ -29,12 +29,13 @@ type Line[V any] struct {
 // has ended.
 type Server[V any] func(ctx context.Context, line *Line[V])
 
-// Wait waits in key's line for a value. If there is no line, it starts one and passes
-// a function that runs serve to start, which must call it in a new goroutine.
+// Wait waits in key's line for a value. If there is no line, Wait creates one and calls start with a
+// function that runs serve. start must run that function in a new goroutine.
 //
-// If ctx is done or stop is closed first, Wait returns the result of giveUp instead. It
-// calls that with the value of [Line.Explain], while the server is still running. A caller
-// that thereby ends the line also gets served, which is closed when the server has returned.
+// If ctx is done or stop is closed first, Wait calls giveUp with the latest value passed to
+// [Line.Explain], while the server is still running. It returns giveUp's result, unless a value has
+// arrived meanwhile. If the caller was the last waiter, served is closed when the server has returned.
+// Otherwise served is nil.
 func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, start func(func() error), serve Server[V], giveUp func(V) V) (v V, served <-chan struct{}) {
 	value := make(chan V, 1)
 	s.mu.Lock()

@@ -9,19 +9,20 @@ import "container/list"
 // maxWasted is the number of wasted turns after which a queue counts as overloaded.
 const maxWasted = 3
 
-// An overload tracks the wasted turns of one key. While the queue is overloaded, the
-// oldest caller passes the turn to the newest if it gives up. The turn after that goes to
-// the oldest again, so a patient caller keeps advancing.
+// An overload tracks one key's wasted turns: those whose caller had no time to finish an attempt or use
+// its lease. While the local queue is overloaded, an oldest caller that gives up passes the turn to the
+// newest. The next turn goes to the oldest again, so a patient caller keeps advancing.
 type overload struct {
 	wasted        int  // turns wasted since a caller was last served in order
-	arrived       bool // a caller has entered the queue since the first of them
+	arrived       bool // a caller has been queued since the first of the wasted turns
 	newestHasTurn bool // the current turn went to the newest waiter
-	leaseUnused   bool // the holder is about to release its lease unused
+	leaseUnused   bool // the holder is about to release its lease unused; see MarkUnused
 }
 
-// chooseSuccessor records that a caller has given up its turn, and moves the next one to
-// the front of waiting. It reports whether that one is worth the process's place in the
-// nodes' queues, where a turn that is wasted holds up all other processes.
+// chooseSuccessor records that a caller has given up its turn, and moves the next caller to the front
+// of waiting. It reports whether that caller inherits the position in the fair queues. It does, unless
+// the local queue is overloaded, this turn was wasted and the oldest caller is next: another wasted
+// turn would hold up all other processes.
 func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPosition bool) {
 	if wasted {
 		o.arrived = o.arrived && o.wasted > 0
@@ -36,7 +37,7 @@ func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPositi
 	return newestIsNext || !overloaded || !wasted
 }
 
-// recordLease records the end of a turn that has produced a lease.
+// recordLease updates o after a turn that has produced a lease. An unused lease is a wasted turn.
 func (o *overload) recordLease(waiting *list.List) {
 	switch {
 	case o.leaseUnused:
@@ -49,8 +50,8 @@ func (o *overload) recordLease(waiting *list.List) {
 	}
 }
 
-// MarkUnused records that h, a lease on key, will be released unused, because its caller had
-// no time to get other keys.
+// MarkUnused records that h, a lease on key, will be released unused, because its caller had no time to
+// get its other keys. The turn then counts as wasted.
 func (q *Queue) MarkUnused(key string, h Holder) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

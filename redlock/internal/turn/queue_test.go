@@ -57,12 +57,12 @@ func TestStreakIsBounded(t *testing.T) {
 	})
 }
 
-// Only the first lease has a waiter. If the streak were then forgotten, no release would leave a
-// gap. But a key that is mostly free needs no pause.
-func TestGoroutinesThatTakeTurnsLeaveGapsButDoNotYield(t *testing.T) {
+// Only the first lease has a waiter. If the streak were then forgotten, no acquire would wait for the
+// previous release. But a key that is mostly free needs no yield.
+func TestAlternatingGoroutinesAwaitReleasesButDoNotYield(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const leases = 100 * freeEvery
-		q, clk, gaps := NewQueue(), clock.NewSkewed(1), 0
+		q, clk, awaited := NewQueue(), clock.NewSkewed(1), 0
 		for i := range leases {
 			if turn := q.Enter(t.Context(), Caller{Key: "k", Clock: clk}, clk.Now()); turn.Yield > 0 {
 				t.Fatalf("lease %d must yield", i)
@@ -72,13 +72,13 @@ func TestGoroutinesThatTakeTurnsLeaveGapsButDoNotYield(t *testing.T) {
 				q.entries["k"].streak.hadLocalWaiter = true
 			}
 			if !q.Free("k", ended{}, clk.Now(), false, false) {
-				gaps++
+				awaited++
 				q.Free("k", ended{}, clk.Now(), false, true)
 			}
 			time.Sleep(Yield / 2)
 		}
-		if gaps != leases/freeEvery {
-			t.Errorf("got %d gaps, want %d", gaps, leases/freeEvery)
+		if awaited != leases/freeEvery {
+			t.Errorf("got %d awaited releases, want %d", awaited, leases/freeEvery)
 		}
 	})
 }
@@ -103,8 +103,8 @@ func TestQueueRemembersContention(t *testing.T) {
 		}
 		cycle("quiet", 1, false)
 		cycle("wanted", 2, false)
-		cycle("met", 1, true)
-		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["met"].limit == 0 {
+		cycle("denied", 1, true)
+		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["denied"].limit == 0 {
 			t.Fatalf("got %d entries and %d streaks, want only the 2 contended streaks", len(q.entries), len(q.streaks))
 		}
 		if turn := q.Enter(t.Context(), Caller{Key: "wanted", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != Yield {

@@ -7,20 +7,20 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// maxGroup limits the readers that follow one other. It is half of what a key admits, so
-// that one process does not take it all at once.
+// maxGroup limits the size of a group of readers. It is about half of node.MaxReaders, so that one
+// process does not take all of a key's shared leases at once.
 const maxGroup = 127
 
-// readers is the state of the readers in a key's queue.
+// readers is the state of the readers in a key's local queue.
 type readers struct {
 	inGroup   int           // members of the current group that have not finished their attempt
 	limit     int           // largest size of the next group
 	admitted  bool          // a reader has acquired the key since the queue was last empty
-	fullSince clock.Instant // when the key was first found full after the latest grant, or zero
+	fullSince clock.Instant // when the key first had too many readers since the latest Admit, or zero
 }
 
-// Admit reports whether other readers follow the caller, whose turn it is and which has
-// acquired a shared lease on key. If not, the caller must still call [Queue.Leave].
+// Admit is called by a reader that has the turn and has acquired a shared lease on key. It starts a
+// group of readers and reports whether it did. If not, the caller must still call [Queue.Leave].
 //
 // The group consists of the readers at the front of the queue. Each receives w and
 // makes one attempt. It then calls [Queue.EndGroupAttempt], or [Queue.RequeueReader] to keep waiting.
@@ -38,7 +38,7 @@ func (q *Queue) Admit(key string, w Wait) bool {
 }
 
 // EndGroupAttempt ends the attempt of a member of key's group, and reports whether it was the last.
-// In that case the caller has the turn, and must end the group's wait and call [Queue.Leave].
+// In that case the caller has the turn, and must end the group's Wait and call [Queue.Leave].
 func (q *Queue) EndGroupAttempt(key string) (last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -48,7 +48,7 @@ func (q *Queue) EndGroupAttempt(key string) (last bool) {
 }
 
 // RequeueReader is like [Queue.EndGroupAttempt] followed by [Queue.Enter], but the caller enters at the
-// front. If it was the last, it keeps the turn, and must end the group's wait.
+// front. If it was the group's last member, it keeps the turn, and must end the group's Wait.
 func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -60,9 +60,9 @@ func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool)
 	return q.await(ctx, c, e, e.waiting.PushFront), false
 }
 
-// RecordFull records that an attempt found key's readers at their limit. Groups then start
-// small again, because most of their attempts would fail. It returns for how long the limit
-// has stopped this process's readers, and whether it has admitted some before that.
+// RecordFull records that an attempt failed because key has too many readers. Groups then start small
+// again, because most of their attempts would fail. It returns how long that limit has blocked this
+// process's readers, and whether one of them acquired the key before that.
 func (q *Queue) RecordFull(key string, now clock.Instant) (stopped time.Duration, admitted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

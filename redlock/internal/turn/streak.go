@@ -30,12 +30,12 @@ const (
 // acquire directly follows the previous release, so other processes would rarely
 // find the key free. Streaks are therefore bounded, as in lock cohorting.
 type streak struct {
-	began, last    clock.Instant // when the first lease was won, and when the last one ended
-	leases         int           // number of leases
-	limit          int           // maximum leases; 0 if no other process is known to want the key
-	uncontended    int           // number of preceding streaks that saw no competitor
-	hadLocalWaiter bool          // a goroutine has waited for one of the leases
-	restarts       bool          // the duration counts from the next lease
+	began, last    clock.Instant // when the first lease was won, and when the latest was won or ended
+	leases         int           // number of leases so far
+	limit          int           // leases after which to yield; 0 if no other process is known to want the key
+	uncontended    int           // number of consecutive earlier streaks that saw no other process
+	hadLocalWaiter bool          // a goroutine has waited in the local queue for one of the leases
+	restarts       bool          // the next lease resets began, but the lease count continues
 }
 
 // next returns the streak after one more lease. waiting is the length of the
@@ -77,9 +77,8 @@ func (s streak) withContention(waiting int) streak {
 	return s
 }
 
-// mustAwaitRelease reports whether the next acquire must wait for the current lease's
-// release to complete. The gap lets a process discover competitors that it does
-// not know about yet.
+// mustAwaitRelease reports whether the next acquire must wait for the current lease's release to
+// complete. The key is then briefly free, so that an unknown competitor can show itself.
 func (s streak) mustAwaitRelease() bool { return s.limit == 0 && s.leases%freeEvery == freeEvery-1 }
 
 // isContended reports whether another process has recently wanted the key.
@@ -87,8 +86,9 @@ func (s streak) isContended(now clock.Instant) bool {
 	return s.limit > 0 && now.Lower(s.last) < maxQuietStreak
 }
 
-// shouldYield reports whether to let other processes go first. This is
-// unnecessary if the key has been idle for maxQuietStreak.
+// shouldYield reports whether the streak has reached its limit, so that other processes go first. The
+// limit is s.limit leases, or maxQuietStreak without known contention. It reports false if the key has
+// been idle for maxQuietStreak.
 func (s streak) shouldYield(now clock.Instant) bool {
 	switch {
 	case s.leases == 0 || now.Lower(s.last) >= maxQuietStreak:
@@ -103,12 +103,12 @@ func (s streak) shouldYield(now clock.Instant) bool {
 
 // pauseLeft returns how much longer the key must stay free to complete a yield.
 func (s streak) pauseLeft(now clock.Instant) time.Duration {
-	gap := min(max(s.last.Lower(s.began)/maxQuietStreak*Yield, Yield), maxYield)
-	return max(0, gap-now.Lower(s.last))
+	pause := min(max(s.last.Lower(s.began)/maxQuietStreak*Yield, Yield), maxYield)
+	return max(0, pause-now.Lower(s.last))
 }
 
-// hasLapsed reports whether a streak without known competitors is over because
-// the key has already been free for the pause described at Yield.
+// hasLapsed reports whether a streak without known competitors can be forgotten, because the key has
+// already been free for as long as a yield takes.
 func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.pauseLeft(now) == 0 }
 
 // worthSaving reports whether to remember the streak, so that it continues if

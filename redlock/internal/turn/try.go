@@ -6,20 +6,19 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// A Try is an attempt that bypasses the queue. Callers that arrived before it
-// began share its result.
+// A Try lets callers wait for another call's try, which bypasses the local queue, or for a pending
+// release. Callers that arrived before the try began share its result.
 type Try struct {
-	Done         chan struct{} // closed when the attempt ends
-	CountsAsHeld bool          // the attempt is for an existing lease
+	Done         chan struct{} // closed when the try or release ends
+	CountsAsHeld bool          // a caller that times out gets ErrHeld; set for TakeOver, Resume and releases
 	Failure      error         // error for the waiting callers; nil if the result does not apply to them
-	Timeout      time.Duration // how long the attempt was allowed to take
+	Timeout      time.Duration // how long the try was allowed to take
 }
 
-// Begin starts an attempt on key that bypasses the queue, and reports whether
-// it did. If so, the caller must call [Queue.End]. Otherwise, other is the
-// attempt or release to wait for, or nil if this process holds the key. resumes
-// indicates that the attempt is for an existing lease.
-func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, other *Try) {
+// Begin starts a try on key, bypassing the local queue, and reports whether it did. If so, the caller
+// must call [Queue.End]. Otherwise, other is the try or release to wait for, or nil if this process
+// holds the key. countsAsHeld means that the try is for an existing lease.
+func (q *Queue) Begin(key string, now clock.Instant, countsAsHeld bool) (mine bool, other *Try) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entry(key)
@@ -29,13 +28,13 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	case !e.tryRunning && e.isAboutToRelease():
 		return false, e.awaitRelease()
 	case !e.tryRunning:
-		// The release of the new lease would prolong a lapsed streak. While a goroutine has the
-		// turn, the key is still in demand, and the streak must count toward the next pause.
+		// Forget a lapsed streak, or the new lease's release would prolong it. Keep it while a
+		// goroutine has the turn: the key is still in demand, so the streak counts toward a yield.
 		unused := e.holder == nil && !e.turnTaken
 		if unused && e.streak.hasLapsed(now) {
 			e.streak = streak{}
 		}
-		e.tryRunning, e.countsAsHeld = true, resumes
+		e.tryRunning, e.countsAsHeld = true, countsAsHeld
 		return true, nil
 	case e.try == nil:
 		e.try = &Try{Done: make(chan struct{}), CountsAsHeld: e.countsAsHeld}
@@ -43,8 +42,8 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	return false, e.try
 }
 
-// End finishes the attempt started by [Queue.Begin]. h is the acquired lease,
-// or nil. Callers waiting for the attempt receive failure and timeout in their [Try].
+// End finishes the try started by [Queue.Begin]. h is the acquired lease, or nil. Callers waiting for
+// the try receive failure and timeout in their [Try].
 func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
