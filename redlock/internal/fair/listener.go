@@ -1,10 +1,14 @@
-// Package fair keeps waiters in the nodes' queues and tells each when it is its
-// turn. It is the client side of redlock.Config.Fair; [node.FairNode] describes the
-// queues.
+// Package fair is the client side of redlock.Config.Fair. It keeps waiters in the nodes' fair queues,
+// which [node.FairNode] describes, and wakes each when its next attempt is due.
 //
-// A Locker has one [Listener], which subscribes to the nodes' notifications, and a
-// [Waiter] for each awaited key. The package decides only when a call makes an
-// attempt, so it affects waiting times and order, never safety.
+//   - A [Waiter] is a process's wait for one key.
+//   - An entry is a waiter's record in one node's fair queue, and a ticket is its sort key.
+//   - A position is what a waiter knows about its entries on all nodes.
+//   - A reservation keeps a free key for the first waiter, which the node notifies.
+//   - A [Listener] subscribes to those notifications. A Locker has one.
+//
+// The Listener runs one goroutine for each node, and its mutex also guards the positions. The package
+// affects waiting times and order, never safety. Read waiter.go first.
 package fair
 
 import (
@@ -26,8 +30,8 @@ import (
 
 // The delays before subscribing again. Meanwhile, waiters poll.
 const (
-	resubscribePause = time.Second
-	RefusedPause     = 5 * time.Minute // keeps the node's ACL log readable
+	resubscribePause = time.Second     // after any other failure
+	RefusedPause     = 5 * time.Minute // if the node does not allow subscribing; keeps its ACL log readable
 )
 
 // A Config configures a [Listener] and its waiters.
@@ -46,15 +50,15 @@ type Config struct {
 // concurrent use. Restart and Close do nothing if it is nil.
 type Listener struct {
 	cfg     Config
-	channel string
-	ctx     context.Context // canceled by Close
-	cancel  context.CancelFunc
+	channel string             // the Pub/Sub channel on which the nodes notify this Locker
+	ctx     context.Context    // canceled by Close
+	cancel  context.CancelFunc // cancels ctx, which ends all subscriptions
 
-	mu         sync.Mutex // guards the fields below and the positions
-	positions  map[string]*position
-	lastID     int64
-	subscribed nodeset.Set
-	restarts   []context.CancelFunc // each ends a node's subscription, or the pause after it
+	mu         sync.Mutex           // guards the fields below and the positions
+	positions  map[string]*position // of the waiters that have joined, by ID
+	lastID     int64                // the number in the latest position's ID
+	subscribed nodeset.Set          // nodes on which the subscription is active
+	restarts   []context.CancelFunc // by node; each ends the subscription, or the pause after it
 }
 
 // NewListener returns a Listener that runs until ctx is done or it is closed.
@@ -67,7 +71,8 @@ func NewListener(ctx context.Context, cfg Config) *Listener {
 	return s
 }
 
-// newPosition returns a position that proposes ticket. It must be followed by removePosition.
+// newPosition registers a position whose first attempt proposes ticket. The first call starts the
+// subscriptions. The caller must call removePosition later.
 func (s *Listener) newPosition(ticket int64) *position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,6 +155,7 @@ func (s *Listener) listen(ctx context.Context, i int) error {
 	}
 }
 
+// notify records that node i has notified the waiter with the given ID, and wakes that waiter.
 func (s *Listener) notify(i int, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,8 +165,8 @@ func (s *Listener) notify(i int, id string) {
 	}
 }
 
-// setSubscribed records the state of the subscription on node i, and informs the waiters
-// whose latest attempt assumed the opposite.
+// setSubscribed records whether the subscription on node i is up, and wakes the waiters whose latest
+// attempt assumed the opposite.
 func (s *Listener) setSubscribed(i int, up bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,11 +180,11 @@ func (s *Listener) setSubscribed(i int, up bool) {
 		case p.listening.Has(i) == up:
 			continue
 		case up:
-			// A node notifies a waiter only once, and may have done so before the
+			// Assume a notification: the node sends only one, and may have sent it before the
 			// subscription began.
 			p.notified = p.notified.With(i)
 		default:
-			// The waiter must tell the node, which would otherwise drop it as dead.
+			// Make the waiter attempt soon to tell the node, which would otherwise drop it as dead.
 			p.unsubscribed = true
 		}
 		p.signal()

@@ -6,29 +6,29 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A position is a waiting call's entry in the nodes' queues, as far as the call knows it.
+// A position is what a waiter knows about its entries in the nodes' fair queues.
 type position struct {
 	listener *Listener
-	id       string
-	changed  chan struct{} // capacity 1; signals a change of the status
+	id       string        // node.Waiter.ID of the entries
+	changed  chan struct{} // capacity 1; wakes AwaitTurn to read positionStatus again
 
 	// The fields below are guarded by listener.mu.
 	positionStatus
 	attempts int   // number of attempts made from this position
 	highest  int64 // largest ticket that a node has reported, or the proposed one
-	fixed    bool  // a node has answered a proposal, so later attempts send highest as final
+	fixed    bool  // a node has replied to the proposed ticket, so attempts send highest as final
 }
 
 // A positionStatus is what a waiter has learned since its latest attempt began.
 type positionStatus struct {
 	ticket       int64       // the ticket that the attempt sent
 	listening    nodeset.Set // nodes on which the Locker was subscribed before the attempt
-	ahead        int         // the smallest number of waiters that a node puts first
-	replied      bool        // ahead is known
+	ahead        int         // the fewest waiters that any node has reported ahead of this one
+	replied      bool        // a node has replied with a ticket, so ahead is known
 	reserved     bool        // a node keeps the key for another waiter
 	notified     nodeset.Set // nodes that have notified the waiter, or may have before it subscribed
-	outdated     bool        // an entry has the wrong ticket
-	unsubscribed bool        // one of the subscriptions in listening has ended
+	outdated     bool        // a node has raised the ticket, so the other entries need an update now
+	unsubscribed bool        // the subscription has ended on one of the nodes in listening
 }
 
 func (p *position) status() positionStatus {
@@ -37,9 +37,10 @@ func (p *position) status() positionStatus {
 	return p.positionStatus
 }
 
+// signal wakes AwaitTurn after a change of the status. It does not block.
 func (p *position) signal() { wakeup.Signal(p.changed) }
 
-// beginAttempt implements [Waiter.BeginAttempt].
+// beginAttempt resets the status, and returns the results of [Waiter.BeginAttempt].
 //
 // The first attempt proposes a ticket, and each node raises it above those in its
 // queue. Later attempts send the largest result as final, so that all nodes sort alike

@@ -21,11 +21,11 @@ const (
 	MaxPause       = 2 * time.Second
 )
 
-// reservationLapse is the time after which an unused turn has ended. The margin covers the
-// nodes' rounding.
+// reservationLapse is the time after which an unused reservation has expired. The margin covers the nodes'
+// rounding.
 const reservationLapse = node.TurnTime + 10*time.Millisecond
 
-// MaxTicket leaves room below 2^53, where Lua's numbers lose precision.
+// MaxTicket is the largest proposed ticket. It leaves room below 2^53, where Lua's numbers lose precision.
 const MaxTicket = 1 << 52
 
 // partialBackoff is added to the argument of Config.Backoff for a waiter that has lost a
@@ -37,30 +37,27 @@ const partialBackoff = 4
 // one goroutine at a time may use it, except that calls of BeginAttempt may overlap.
 type Waiter struct {
 	listener *Listener
-	key      string
-	shared   bool
-	position *position // nil while the waiter is not in the queues
+	key      string    // includes the prefix
+	shared   bool      // the call wants a shared lease
+	position *position // nil while the waiter is not in the fair queues
 
-	// repeats counts the attempts since ahead or holder last changed.
-	repeats int
-	ahead   int
-	holder  string
+	repeats int    // attempts since ahead or holder last changed; lengthens the backoff
+	ahead   int    // number of waiters ahead at the latest attempt
+	holder  string // the key's holder when repeats was last reset, or ""
 
-	// reserved reports that the latest attempt found the key reserved and without a holder.
-	// reservedAt is when the waiter first saw that with the current value of ahead.
-	reserved   bool
-	reservedAt clock.Instant
+	reserved   bool          // the latest attempt found the key reserved and without a holder
+	reservedAt clock.Instant // when the key was first found reserved with the current value of ahead
 }
 
-// NewWaiter returns a waiter that is not in the queues yet. key includes the prefix, and
+// NewWaiter returns a waiter that is not in the fair queues yet. key includes the prefix, and
 // shared means that the call wants a shared lease.
 func (s *Listener) NewWaiter(key string, shared bool) *Waiter {
 	return &Waiter{listener: s, key: key, shared: shared}
 }
 
-// Join makes the waiter's next attempt enter the queues, and reports whether the waiter
-// was outside them. It must not be called once [Config.Group] may have finished, and
-// must be followed by [Waiter.Leave].
+// Join makes the waiter's next attempt enter the fair queues, and reports whether the waiter was
+// outside them. It must not be called once [Config.Group] may have finished, and must be followed by
+// [Waiter.Leave].
 func (w *Waiter) Join() bool {
 	if w.position != nil {
 		return false
@@ -104,9 +101,9 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder strin
 		case s.outdated || notified >= majority:
 			return
 		case (notified > 0 || s.unsubscribed) && !shortened:
-			// If the queues differ, no waiter may be first on a majority. Attempts repair
-			// them; without one, everybody would wait for the reservations to expire. The
-			// delay prevents a busy loop if attempts keep breaking connections.
+			// Attempt sooner. If the fair queues differ, no waiter may be first on a majority, and only
+			// an attempt repairs them before the reservations expire. The backoff prevents a busy loop
+			// if attempts keep breaking connections.
 			shortened = true
 			backoff := cfg.Backoff(w.repeats + partialBackoff)
 			left := delay - cfg.Clock.Now().Lower(begun)
@@ -127,8 +124,8 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters nodeset.Set, holder strin
 	}
 }
 
-// recordAttempt updates w after an attempt that has failed with status s. holder is as for
-// AwaitTurn.
+// recordAttempt updates the inputs of w's next delay after an attempt that has failed with status s.
+// holder identifies the key's holder, if known.
 func (w *Waiter) recordAttempt(s positionStatus, holder string, now clock.Instant) {
 	moved := s.ahead != w.ahead
 	if !w.reserved || moved {
@@ -152,7 +149,7 @@ func (w *Waiter) fallbackDelay(s positionStatus, now clock.Instant) time.Duratio
 	random := rand.New(rand.NewPCG(uint64(now.Wall().UnixNano()), uint64(s.ticket)))
 	longest := min(time.Duration(s.ahead)*PausePerWaiter, MaxPause)
 	delay := time.Duration(random.Int64N(int64(longest)))
-	// No waiter is notified when a turn ends unused, so check then, and once more in case
+	// No waiter is notified when a reservation expires unused, so attempt then, and once more in case
 	// that was early. A longer reservation is that of a writer that waits for readers.
 	if waited := now.Lower(w.reservedAt); w.reserved && waited < 2*reservationLapse {
 		delay = reservationLapse - waited%reservationLapse
@@ -160,8 +157,8 @@ func (w *Waiter) fallbackDelay(s positionStatus, now clock.Instant) time.Duratio
 	return delay
 }
 
-// Leave leaves the queues, if the waiter has joined, without waiting for the replies. An
-// entry that it misses delays the next waiter, as that of a paused process does.
+// Leave removes the waiter's entries, if it has joined, without waiting for the replies. An entry that
+// it fails to remove delays the next waiter, as that of a paused process does.
 func (w *Waiter) Leave() {
 	if w.position == nil {
 		return
