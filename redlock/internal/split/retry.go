@@ -11,7 +11,7 @@ import (
 // A Retry describes a failed attempt that its caller wants to repeat.
 type Retry struct {
 	Votes, Previous Observations  // of this attempt, and of the call's previous one
-	Split           bool          // the vote was split; otherwise no competitor is retrying
+	Split           bool          // the vote was split; if false, no competitor is retrying
 	N               int           // number of earlier retries
 	Took            time.Duration // duration of the attempt
 	Left            time.Duration // time until the call's deadline
@@ -19,16 +19,15 @@ type Retry struct {
 	Now             time.Time     // seeds the jitter
 }
 
-// grantBits is the number of bits of the seed that record which nodes granted.
+// grantBits is the number of low bits of the jitter's seed that record which nodes granted.
 const grantBits = 15
 
-// Delay returns the pause before the next attempt. It reports false if too
-// little time would remain for that attempt.
+// Delay returns the pause before the next attempt. It reports false if too little time would remain for
+// that attempt.
 //
-// The unit of delay starts at the duration of an attempt and doubles with each
-// retry. The leading caller waits one to two units, so that the others'
-// releases reach the nodes before it retries. The others wait three to six
-// units, so that the leading caller finishes before they retry.
+// The unit of delay starts at the duration of an attempt and doubles with each retry. The leading
+// caller waits one to two units, so that the others' releases reach the nodes before it retries. The
+// others wait three to six units, so that the leading caller finishes before they retry.
 func (r Retry) Delay() (time.Duration, bool) {
 	unit := min(max(r.Took, 500*time.Microsecond)<<min(r.N, 8), r.Left/8)
 	if unit <= 0 {
@@ -41,6 +40,9 @@ func (r Retry) Delay() (time.Duration, bool) {
 	if r.Split && !leads {
 		delay *= 3
 	}
+	// Reserve as much time for the next attempt as this one took. The floor avoids starting one just
+	// before the deadline, where it would time out. The cap keeps one wait for a slow node from ruling
+	// out a retry. The fractions are arbitrary.
 	return delay, r.Left-delay >= min(max(r.Took, r.Limit/16), r.Limit/8)
 }
 
@@ -60,7 +62,7 @@ func (r Retry) leads() (leads bool, granted uint64) {
 	return leads, granted
 }
 
-// A Verdict says what a failed call has shown about its key.
+// A Verdict is the result of [Judge]: whether to try the key again, and if not, why.
 type Verdict int
 
 const (
@@ -69,19 +71,20 @@ const (
 	Undecided                // no lease is known to have a majority, and more calls would not help
 )
 
-// maxCalls limits the calls that Judge asks for.
+// maxCalls is the number of failed calls after which Judge stops returning Again.
 const maxCalls = 8
 
-// Judge returns the verdict on the nth failed call, counting from zero, of a caller
-// that continues after its node timeout. held reports whether the call found the key
-// held. The votes must name only holders that are leases.
+// Judge decides whether to repeat a TryAcquire that has failed, perhaps with a split vote that
+// outlasted its node timeout. n is the number of earlier failed calls, and previous the votes of the
+// last of them. held means that the error was ErrHeld. The votes must name only holders that are
+// leases.
 func Judge(n int, held bool, votes, previous Observations) Verdict {
-	// A token that has been seen before belongs to an earlier lease. Retrying until its
-	// keys expire would repeat that holder's work.
+	// Stop if no holder is new: a lock token that was seen before belongs to an earlier lease, and
+	// retrying until its keys expire would repeat that holder's work.
 	final := n == maxCalls-1 || !votes.HasNewHolder(previous)
 
-	// If a node is down, a single quarantine defeats even an attempt that has reached
-	// all the others. Check that its keys last.
+	// With a node down, an attempt can have keys on a majority and still fail because of one
+	// quarantine. Try again, to see whether that holder remains.
 	degraded := slices.ContainsFunc(votes, func(v Observation) bool { return v.Vote == quorum.Unsent })
 	won := held && hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
 	switch {

@@ -8,10 +8,11 @@
 //  2. waits for the missing votes for as long as [Wait.Limit] allows, and
 //  3. pauses for [Retry.Delay] and tries again, until its node timeout has passed.
 //
-// A caller that must not miss a free key even then continues as [Judge] says.
+// A caller that must not miss a free key even then continues as [Judge] says. A holder is the lock
+// token that a node reports in a denial, and an [Observation] is a node's vote with its holder.
 //
-// The functions do no I/O. They affect only when a caller tries and which error it
-// gets, never safety.
+// The package has no I/O, goroutines or mutexes. It affects only when a caller tries and which error it
+// gets, never safety. Read split.go first.
 package split
 
 import (
@@ -58,10 +59,10 @@ func hasMajority(nodes int, holder func(i int) (string, bool)) bool {
 	return false
 }
 
-// A Observation is one node's result in a failed attempt.
+// An Observation is one node's result in a failed attempt.
 type Observation struct {
-	Vote   quorum.Vote
-	Holder string // digest of the token that the node found in the key, or ""
+	Vote   quorum.Vote // how the node voted
+	Holder string      // digest of the token that the node found in the key, or ""
 }
 
 // Observations holds each node's result in a failed attempt. It is nil if there was no attempt.
