@@ -1,8 +1,9 @@
-// Package recordstore reads and writes the copies of a job's record.
+// Package recordstore reads and writes a job's record (see package jobrecord), of which each node has a
+// copy. A [Store] names the record's key, and a [Snapshot] holds the copies that it has read.
 //
-// It uses the operations of a lock, with the record in place of the lock token. It therefore
-// needs no further permissions, and works on every kind of node. Each write is conditional
-// on the value that was read, so a delayed one cannot replace a later record.
+// It uses the operations of a lock, with the record in place of the lock token. It therefore needs no
+// further permissions, and works on every kind of node. Each write is conditional on the value that was
+// read, so a delayed one cannot replace a later record. It has no goroutines or mutexes.
 package recordstore
 
 import (
@@ -27,10 +28,10 @@ type Store struct {
 
 // A Snapshot is the result of a read.
 type Snapshot struct {
-	Copies jobrecord.Copies
-	At     clock.Instant // when the copies had at least their ages
+	Copies jobrecord.Copies // by node; zero if the node has no valid copy or did not reply
+	At     clock.Instant    // when the read ended; each copy was then at least as old as its Age
 
-	replies []round.Result // Granted for a record, and Denied for a missing key
+	replies []round.Result // by node; Granted for a record, and Denied for a missing key
 }
 
 // Read returns the copies of all nodes that reply, including quarantined ones. A node's vote
@@ -62,7 +63,8 @@ func (s Store) Read(ctx context.Context) (Snapshot, []round.Result) {
 	return snap, votes
 }
 
-// countReply returns a grant if node i gave a definite reply and could vote at start.
+// countReply returns node i's vote in a read or write: Granted if the node granted or denied and could
+// vote at start, and otherwise the reason why its reply does not count.
 func (s Store) countReply(i int, reply round.Result, start clock.Instant) round.Result {
 	if !isDefinite(reply) {
 		return reply
@@ -73,8 +75,8 @@ func (s Store) countReply(i int, reply round.Result, start clock.Instant) round.
 	return round.Result{Vote: quorum.Granted, Reply: &node.Reply{Vote: quorum.Granted}, RTT: reply.RTT}
 }
 
-// Write stores next[i] on node i, unless it is zero, or the node's key is not known to be as
-// in snap. It returns the nodes' votes.
+// Write stores next[i] on node i if that node's key is still as in snap, and returns the nodes' votes.
+// It skips a node whose record is zero or expired, or whose key snap could not read.
 func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) []round.Result {
 	ops := make([][]node.Op, len(next))
 	for i, record := range next {
@@ -124,8 +126,10 @@ func HasQuorum(votes []round.Result) bool {
 	return granted >= quorum.Majority(len(votes))
 }
 
+// isDefinite reports whether the node granted or denied, rather than failed or did not reply.
 func isDefinite(v round.Result) bool { return v.Vote == quorum.Granted || v.Vote == quorum.Denied }
 
+// failedVote returns an Unknown vote with the error err and v's round-trip time.
 func failedVote(v round.Result, err error) round.Result {
 	return round.Result{Vote: quorum.Unknown, Reply: &node.Reply{Vote: quorum.Unknown, Err: err}, RTT: v.RTT}
 }
