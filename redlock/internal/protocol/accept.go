@@ -75,7 +75,7 @@ func (v *Voters) newWatch(r markerReading) markerWatch {
 		id:       r.marker.id,
 		run:      r.peer.RunID,
 		age:      r.age,
-		base:     r.age - v.rules.fastest(r.sent),
+		base:     r.age - v.rules.maxNodeElapsed(r.sent),
 		lastSent: r.sent,
 		written:  r.writtenAt(),
 	}
@@ -180,7 +180,7 @@ func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 
 	// The marker may predate the last reading, like that of an old master that has returned.
 	// Check both clocks: setting the node's clock back makes an old marker look young.
-	newerByClientClock := v.rules.fastest(r.age) < r.sent-old.confirmedAt
+	newerByClientClock := v.rules.maxNodeElapsed(r.age) < r.sent-old.confirmedAt
 	newerByNodeClock := r.writtenAt().After(old.confirmedByNodeClock())
 	if !newerByClientClock || !newerByNodeClock {
 		return false
@@ -188,7 +188,7 @@ func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 
 	// If the old marker would now show a jump of the clock, that may have aged the new one too.
 	oldAge := r.peer.Time.Sub(old.written)
-	maxOldAge := old.confirmedBase + v.rules.fastest(r.received) + clockTolerance
+	maxOldAge := old.confirmedBase + v.rules.maxNodeElapsed(r.received) + clockTolerance
 	if oldAge > maxOldAge {
 		return false
 	}

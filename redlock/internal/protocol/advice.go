@@ -33,7 +33,7 @@ func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 	}
 	// Invert Quarantine, to whole seconds.
 	withDrift := max(m.wait-time.Second, time.Second)
-	share := float64(withDrift) / float64(r.fastest(withDrift))
+	share := float64(withDrift) / float64(r.maxNodeElapsed(withDrift))
 	return max(time.Duration(share*float64(withDrift)).Truncate(time.Second), time.Second)
 }
 

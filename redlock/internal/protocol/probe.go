@@ -43,8 +43,8 @@ type markerWatch struct {
 	age time.Duration // greatest age that the current connection has reported
 
 	// Unless the node's clock jumps, the marker's age at the client's time t is at most
-	// base + fastest(t).
-	base     time.Duration // smallest value of age - fastest(sent) among the readings
+	// base + maxNodeElapsed(t).
+	base     time.Duration // smallest value of age - maxNodeElapsed(sent) among the readings
 	lastSent time.Duration // when the latest of those readings was sent
 
 	// A failed probe sets these fields, and the next connection interprets them.
@@ -82,16 +82,16 @@ func (v *Voters) BeginProbe(i int, now clock.Instant) Probe {
 	return Probe{sent: now.Steady(v.born), age: v.nodes[i].marker.age}
 }
 
-// fastest returns the most that a node's clock may advance in d on the client's.
-func (r Rules) fastest(d time.Duration) time.Duration { return d + r.Drift.Over(d) }
+// maxNodeElapsed returns the most that a node's clock may advance in d on the client's.
+func (r Rules) maxNodeElapsed(d time.Duration) time.Duration { return d + r.Drift.Over(d) }
 
 // record adds a reading of the marker's age, and reports whether the node's clock
 // has jumped ahead since an earlier one. The node read its clock between sent and
 // received, so a delay can only hide a jump and never suggest one.
 func (w *markerWatch) record(r Rules, age, sent, received time.Duration) (jumped bool) {
 	received = max(received, w.lastSent) // overlapping batches may be recorded out of order
-	jumped = age > w.base+r.fastest(received)+clockTolerance
-	w.base = min(w.base, age-r.fastest(sent))
+	jumped = age > w.base+r.maxNodeElapsed(received)+clockTolerance
+	w.base = min(w.base, age-r.maxNodeElapsed(sent))
 	w.lastSent = max(w.lastSent, sent)
 	return jumped
 }
