@@ -11,10 +11,10 @@ import (
 // A markerReading is what a new connection has found on a node. The client's times are
 // relative to Voters.born.
 type markerReading struct {
-	peer   node.Peer
-	marker marker
-	age    time.Duration // of the marker, by the node's clock; negative if that was set back
-	wait   time.Duration // a full quarantine: the longer of this client's and the writer's
+	peer             node.Peer
+	marker           marker
+	age              time.Duration // of the marker, by the node's clock; negative if that was set back
+	quarantineLength time.Duration // a full quarantine: the longer of this client's and the writer's
 
 	// sent and received include suspends, so they can be compared with the node's clock.
 	sent, received time.Duration
@@ -44,14 +44,14 @@ func (r markerReading) writtenAt() time.Time {
 func (v *Voters) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, probe Probe, now clock.Instant) {
 	m, _ := parseMarker(found.Value)
 	r := markerReading{
-		peer:      p,
-		marker:    m,
-		age:       markerAge(m.id, found.TTL),
-		wait:      max(v.need, m.wait),
-		sent:      probe.sent,
-		at:        now.Lower(v.born),
-		received:  now.Steady(v.born),
-		clockLead: p.Time.Sub(now.Wall()),
+		peer:             p,
+		marker:           m,
+		age:              markerAge(m.id, found.TTL),
+		quarantineLength: max(v.quarantineLength, m.quarantineLength),
+		sent:             probe.sent,
+		at:               now.Lower(v.born),
+		received:         now.Steady(v.born),
+		clockLead:        p.Time.Sub(now.Wall()),
 	}
 
 	v.mu.Lock()
@@ -90,18 +90,18 @@ func (v *Voters) acceptFirstMarker(n *member, r markerReading, replaced node.Mar
 	if !p.Time.IsZero() && r.clockLead > firstClockTolerance {
 		// The node's clock may have jumped just now, which expires locks and ages the marker.
 		what := fmt.Sprintf("was %v ahead of this machine's clock", r.clockLead.Round(100*time.Millisecond))
-		n.quarantine(r.at+r.wait, r.at, node.CauseClockJump, what)
+		n.quarantine(r.at+r.quarantineLength, r.at, node.CauseClockJump, what)
 		return
 	}
-	if r.marker.wait == 0 {
+	if r.marker.quarantineLength == 0 {
 		return // the writer knew that no locks were lost
 	}
 
 	written := r.at - max(0, r.age)
-	until := written + r.wait
+	until := written + r.quarantineLength
 
 	// The rest only chooses the cause to report.
-	startedRecently := knowsUptime(p) && p.Uptime >= 0 && p.Uptime < r.wait
+	startedRecently := knowsUptime(p) && p.Uptime >= 0 && p.Uptime < r.quarantineLength
 	wasReplica := p.ReplicationID != ""
 	replacedID := MarkerID(replaced)
 	hadOtherMarker := replacedID != 0 && replacedID != r.marker.id
@@ -122,7 +122,7 @@ func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 	w := &n.marker
 	if w.failed == errMarkerMissing {
 		// The marker has come back, but the locks may not have.
-		n.quarantine(r.at+r.wait, r.at, node.CauseDataLoss, "lost its data")
+		n.quarantine(r.at+r.quarantineLength, r.at, node.CauseDataLoss, "lost its data")
 		*w = v.newWatch(r)
 		return
 	}
@@ -131,7 +131,7 @@ func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 		jumped = w.record(v.rules, r.age, r.sent, r.received)
 	}
 	if jumped {
-		n.quarantine(r.at+r.wait, r.at, node.CauseClockJump, "had its clock jump ahead")
+		n.quarantine(r.at+r.quarantineLength, r.at, node.CauseClockJump, "had its clock jump ahead")
 		*w = v.newWatch(r)
 		return
 	}
@@ -151,7 +151,7 @@ func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 		elapsed = max(0, r.age)
 	}
 	suspended := r.received - r.at
-	until := v.rules.quarantineEnd(r.at, r.wait-elapsed, suspended)
+	until := v.rules.quarantineEnd(r.at, r.quarantineLength-elapsed, suspended)
 	cause, what, ago := n.marker.explainChange(r, elapsed)
 	n.quarantine(until, r.at-ago, cause, what)
 	n.marker = v.newWatch(r)
@@ -167,7 +167,7 @@ func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 	// The writer must have allowed for this client's leases. If it did not, PlanMarker
 	// replaces the marker.
-	if r.marker.wait < v.need {
+	if r.marker.quarantineLength < v.quarantineLength {
 		return false
 	}
 
@@ -228,7 +228,7 @@ func (w *markerWatch) explainChange(r markerReading, elapsed time.Duration) (cau
 	default:
 		cause, what = node.CauseFailover, "failed over"
 	}
-	if unseen-elapsed > r.wait { // nothing dates the fault, and it may be much older
+	if unseen-elapsed > r.quarantineLength { // nothing dates the fault, and it may be much older
 		what += ", which was noticed"
 	}
 	return cause, what, elapsed

@@ -28,11 +28,11 @@ const MaxTTLFix = "use the same Config.MaxTTL in all clients, and as -max-ttl in
 func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 	m, _ := parseMarker(found.Value)
 	r.Fenced = false // clients may differ in this
-	if own := r.Quarantine(); m.wait == 0 || m.wait == own || m.wait == max(own, fencedQuarantine) {
+	if own := r.Quarantine(); m.quarantineLength == 0 || m.quarantineLength == own || m.quarantineLength == max(own, fencedQuarantine) {
 		return 0
 	}
 	// Invert Quarantine, to whole seconds.
-	withDrift := max(m.wait-time.Second, time.Second)
+	withDrift := max(m.quarantineLength-time.Second, time.Second)
 	share := float64(withDrift) / float64(r.maxNodeElapsed(withDrift))
 	return max(time.Duration(share*float64(withDrift)).Truncate(time.Second), time.Second)
 }

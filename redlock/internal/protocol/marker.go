@@ -21,11 +21,11 @@ import (
 // One reading of the TTL therefore shows that the key exists, that it is still
 // the same marker, and how far the node's clock has advanced.
 type marker struct {
-	id    int64         // zero if there is no marker
-	run   string        // server process that the marker was written on
-	data  string        // its replication ID at that time
-	wait  time.Duration // the writer's quarantine, or zero if it knew that no locks were lost
-	nodes int           // length of the writer's node list, or of the last even one
+	id               int64         // zero if there is no marker
+	run              string        // server process that the marker was written on
+	data             string        // its replication ID at that time
+	quarantineLength time.Duration // the writer's quarantine, or zero if it knew that no locks were lost
+	nodes            int           // length of the writer's node list, or of the last even one
 }
 
 const (
@@ -48,7 +48,7 @@ func newMarker(p node.Peer, wait time.Duration, nodes int) node.Marker {
 func markerField(s string) string { return cmp.Or(strings.Join(strings.Fields(s), "_"), "-") }
 
 func (m marker) String() string {
-	return fmt.Sprintf(markerFormat, m.id, m.run, m.data, m.wait.Milliseconds(), m.nodes)
+	return fmt.Sprintf(markerFormat, m.id, m.run, m.data, m.quarantineLength.Milliseconds(), m.nodes)
 }
 
 // parseMarker returns the zero marker for an empty value, and a *BarredError for
@@ -59,7 +59,7 @@ func parseMarker(value string) (m marker, err error) {
 	}
 	var wait int64
 	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.run, &m.data, &wait, &m.nodes)
-	m.wait = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
+	m.quarantineLength = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
 	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
 		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + keyname.Marker + " has an unknown format: " +
 			"upgrade this client if a newer version wrote the key, and otherwise delete it or change Config.KeyPrefix"}
@@ -142,10 +142,10 @@ func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker,
 	case err != nil:
 		return node.Marker{}, err
 	case !v.rules.vouchesFor(m, found.TTL, p):
-		return newMarker(p, v.need, nodes), nil
-	case known != 0 && known != m.id && v.need > m.wait:
+		return newMarker(p, v.quarantineLength, nodes), nil
+	case known != 0 && known != m.id && v.quarantineLength > m.quarantineLength:
 		// This client may hold a longer lease than the marker's writer knew of.
-		return newMarker(p, v.need, nodes), nil
+		return newMarker(p, v.quarantineLength, nodes), nil
 	case nodes%2 == 0 && m.nodes != nodes:
 		// Every change by one node passes through an even count, which is compatible
 		// with the odd counts on both sides.
@@ -189,8 +189,8 @@ func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []no
 			errs[i] = err
 		case !r.vouchesFor(m, found[i].TTL, p):
 			next[i] = newMarker(p, 0, len(peers))
-		case m.wait != 0 && markerAge(m.id, found[i].TTL) < max(m.wait, r.Quarantine()):
-			m.wait = 0
+		case m.quarantineLength != 0 && markerAge(m.id, found[i].TTL) < max(m.quarantineLength, r.Quarantine()):
+			m.quarantineLength = 0
 			next[i] = node.Marker{Value: m.String()}
 		}
 	}

@@ -173,7 +173,7 @@ func FuzzParseMarker(f *testing.F) {
 	f.Add(storedMarker(testID, 0, "a - 9223372036854775807 3").Value)
 	f.Fuzz(func(t *testing.T, value string) {
 		m, err := parseMarker(value)
-		if err == nil && value != "" && (m.String() != value || m.wait < 0) {
+		if err == nil && value != "" && (m.String() != value || m.quarantineLength < 0) {
 			t.Errorf("%q parsed as %+v", value, m)
 		}
 	})

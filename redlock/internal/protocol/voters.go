@@ -73,23 +73,23 @@ func (r Rules) Quarantine() time.Duration {
 	if r.BestEffort {
 		return 0
 	}
-	need := r.MaxTTL + r.Drift.Over(r.MaxTTL)
+	length := r.MaxTTL + r.Drift.Over(r.MaxTTL)
 	// Uptime is reported in whole seconds and may be up to a second too high.
-	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
+	length = (length + time.Second - 1).Truncate(time.Second) + time.Second
 	if r.Fenced {
-		need = max(need, fencedQuarantine)
+		length = max(length, fencedQuarantine)
 	}
-	return need
+	return length
 }
 
 // An Voters tracks which of a Locker's nodes may vote, and from when. It
 // uses a lower bound on elapsed time, so a clock step or a suspend cannot
 // shorten a quarantine. It is safe for concurrent use.
 type Voters struct {
-	rules Rules
-	need  time.Duration // how long a quarantine lasts
-	names []string
-	born  clock.Instant
+	rules            Rules
+	quarantineLength time.Duration // how long a quarantine lasts
+	names            []string
+	born             clock.Instant
 
 	mu    sync.Mutex // guards nodes
 	nodes []member
@@ -128,7 +128,7 @@ func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCau
 // NewVoters returns an Voters for the named nodes, none of which has
 // been contacted yet.
 func NewVoters(names []string, r Rules, now clock.Instant) *Voters {
-	return &Voters{rules: r, need: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
+	return &Voters{rules: r, quarantineLength: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
 }
 
 // Admit records that a new connection to node i has reached p, and starts a
@@ -155,7 +155,7 @@ func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 		n.barred = false // so that endBar starts no quarantine
 	}
 	if p.RunID == "" { // allowed by Rules.Anonymous or Rules.BestEffort; restarts cannot be detected
-		n.endBar(at, v.need)
+		n.endBar(at, v.quarantineLength)
 		return nil
 	}
 	for j := range v.nodes {
@@ -165,7 +165,7 @@ func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 		}
 	}
 	n.server, n.slot = p.RunID, p.Slot
-	n.quarantineIfChanged(p, at, v.need, v.rules)
+	n.quarantineIfChanged(p, at, v.quarantineLength, v.rules)
 	n.run = p.RunID
 	n.data = p.ReplicationID
 	n.proxied = p.Proxied
@@ -180,10 +180,10 @@ func IsDistinctive(runID string) bool { return runID != "" && runID != "0" }
 func knowsUptime(p node.Peer) bool { return p.RunID != "" && !p.UptimeUnknown && !p.Proxied }
 
 // endBar quarantines the node if it was barred until now.
-func (n *member) endBar(at, need time.Duration) {
+func (n *member) endBar(at, length time.Duration) {
 	if n.barred {
 		n.barred = false
-		n.quarantine(at+need, at, node.CauseNewVoter, "became a voter")
+		n.quarantine(at+length, at, node.CauseNewVoter, "became a voter")
 	}
 }
 
@@ -193,19 +193,19 @@ func (n *member) endBar(at, need time.Duration) {
 // The reported uptime depends on the node's wall clock, which may have been
 // stepped, most likely soon after startup. It is therefore trusted only on
 // first contact. Later restarts are timed with the client's clock.
-func (n *member) quarantineIfChanged(p node.Peer, at, need time.Duration, r Rules) {
+func (n *member) quarantineIfChanged(p node.Peer, at, length time.Duration, r Rules) {
 	if r.BestEffort {
 		return
 	}
 	if n.barred {
-		n.endBar(at, need)
+		n.endBar(at, length)
 		return
 	}
 	if r.Strict {
 		return // AcceptMarker decides
 	}
 	if n.run == "" {
-		n.quarantineOnFirstContact(p, at, need, r)
+		n.quarantineOnFirstContact(p, at, length, r)
 		return
 	}
 
@@ -215,27 +215,27 @@ func (n *member) quarantineIfChanged(p node.Peer, at, need time.Duration, r Rule
 	keepsKeys := r.Durable && !p.Volatile
 	switch {
 	case restarted && !keepsKeys:
-		n.quarantine(at+need, at, node.CauseRestart, "restarted")
+		n.quarantine(at+length, at, node.CauseRestart, "restarted")
 	case !restarted && replaced:
-		n.quarantine(at+need, at, node.CauseDataLoss, "had its data replaced")
+		n.quarantine(at+length, at, node.CauseDataLoss, "had its data replaced")
 	}
 }
 
 // quarantineOnFirstContact starts a quarantine that runs from the start of p, and so
 // may be over already.
-func (n *member) quarantineOnFirstContact(p node.Peer, at, need time.Duration, r Rules) {
+func (n *member) quarantineOnFirstContact(p node.Peer, at, length time.Duration, r Rules) {
 	if r.Durable {
 		return
 	}
 	if !p.UptimeUnknown {
 		started := at - max(0, p.Uptime)
-		n.quarantine(started+need, started, node.CauseRestart, "restarted")
+		n.quarantine(started+length, started, node.CauseRestart, "restarted")
 		return
 	}
 	if p.Proxied && r.Anonymous {
 		return // like a node without a run_id
 	}
-	n.quarantine(at+need, at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
+	n.quarantine(at+length, at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
 }
 
 // Quarantined returns an error if node i was quarantined when a round began, or
