@@ -73,7 +73,7 @@ func (v *Voters) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, p
 func (v *Voters) newWatch(r markerReading) markerWatch {
 	return markerWatch{
 		id:       r.marker.id,
-		run:      r.peer.RunID,
+		runID:    r.peer.RunID,
 		age:      r.age,
 		base:     r.age - v.rules.maxNodeElapsed(r.sent),
 		lastSent: r.sent,
@@ -136,7 +136,7 @@ func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 		return
 	}
 	// Keep w.base, so that small steps of the clock add up across connections.
-	w.run = r.peer.RunID
+	w.runID = r.peer.RunID
 	w.age = r.age
 	w.written = r.writtenAt()
 	w.failed = nil
@@ -221,7 +221,7 @@ func (w *markerWatch) explainChange(r markerReading, elapsed time.Duration) (cau
 	}
 	startedUnseen := knowsUptime(p) && p.Uptime-uptimeTolerance <= unseen
 	switch {
-	case w.run == p.RunID:
+	case w.runID == p.RunID:
 		cause, what = node.CauseDataLoss, "lost its data"
 	case startedUnseen && p.ReplicationID == "":
 		return node.CauseRestart, "restarted", max(elapsed, min(p.Uptime, unseen))

@@ -22,8 +22,8 @@ import (
 // the same marker, and how far the node's clock has advanced.
 type marker struct {
 	id               int64         // zero if there is no marker
-	run              string        // server process that the marker was written on
-	data             string        // its replication ID at that time
+	runID            string        // server process that the marker was written on
+	replicationID    string        // its replication ID at that time
 	quarantineLength time.Duration // the writer's quarantine, or zero if it knew that no locks were lost
 	nodes            int           // length of the writer's node list, or of the last even one
 }
@@ -48,7 +48,7 @@ func newMarker(p node.Peer, wait time.Duration, nodes int) node.Marker {
 func markerField(s string) string { return cmp.Or(strings.Join(strings.Fields(s), "_"), "-") }
 
 func (m marker) String() string {
-	return fmt.Sprintf(markerFormat, m.id, m.run, m.data, m.quarantineLength.Milliseconds(), m.nodes)
+	return fmt.Sprintf(markerFormat, m.id, m.runID, m.replicationID, m.quarantineLength.Milliseconds(), m.nodes)
 }
 
 // parseMarker returns the zero marker for an empty value, and a *BarredError for
@@ -58,7 +58,7 @@ func parseMarker(value string) (m marker, err error) {
 		return marker{}, nil
 	}
 	var wait int64
-	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.run, &m.data, &wait, &m.nodes)
+	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.runID, &m.replicationID, &wait, &m.nodes)
 	m.quarantineLength = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
 	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
 		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + keyname.Marker + " has an unknown format: " +
@@ -123,9 +123,9 @@ func (r Rules) vouchesFor(m marker, ttl int64, p node.Peer) bool {
 	switch {
 	case m.id == 0 || ttl < 0 || m.isShortened(ttl):
 		return false
-	case m.run != markerField(p.RunID) && !keepsKeys:
+	case m.runID != markerField(p.RunID) && !keepsKeys:
 		return false
-	case p.ReplicationID != "" && m.data != markerField(p.ReplicationID):
+	case p.ReplicationID != "" && m.replicationID != markerField(p.ReplicationID):
 		return false
 	}
 	return true

@@ -38,9 +38,9 @@ var (
 // by the node's clock. The client's times are relative to Voters.born, and include
 // suspends.
 type markerWatch struct {
-	id  int64         // zero before the first marker
-	run string        // run_id of the server that had the marker
-	age time.Duration // greatest age that the current connection has reported
+	id    int64         // zero before the first marker
+	runID string        // run_id of the server that had the marker
+	age   time.Duration // greatest age that the current connection has reported
 
 	// Unless the node's clock jumps, the marker's age at the client's time t is at most
 	// base + maxNodeElapsed(t).

@@ -98,14 +98,14 @@ type Voters struct {
 // A member is the voting state of one node. Its times are relative to
 // Voters.born.
 type member struct {
-	barred bool          // not an independent master when last identified
-	server string        // run_id that this node votes for; empty if unknown or rejected
-	slot   int           // Peer.Slot on that server
-	run    string        // last admitted run_id; empty if there is none
-	data   string        // replication ID last reported by that process
-	until  time.Duration // grants count in rounds that start at or after this time
-	since  time.Duration // time of the event that caused the quarantine
-	what   string        // description of that event
+	barred        bool          // not an independent master when last identified
+	votingRunID   string        // run_id that this node votes for; empty if unknown or rejected
+	slot          int           // Peer.Slot on that server
+	runID         string        // last admitted run_id; empty if there is none
+	replicationID string        // replication ID last reported by that process
+	until         time.Duration // grants count in rounds that start at or after this time
+	since         time.Duration // time of the event that caused the quarantine
+	what          string        // description of that event
 
 	proxied    bool                 // Peer.Proxied when last admitted
 	cause      node.QuarantineCause // kind of that event
@@ -143,7 +143,7 @@ func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	n := &v.nodes[i]
-	n.server = "" // clear it even if p is rejected, so that two nodes can swap servers
+	n.votingRunID = "" // clear it even if p is rejected, so that two nodes can swap servers
 	if err := v.rules.checkVoter(p); err != nil {
 		evicts := v.rules.Strict && p.Eviction != ""
 		if p.Replica || p.ClusterNodes > 1 || evicts {
@@ -159,15 +159,15 @@ func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 		return nil
 	}
 	for j := range v.nodes {
-		if v.nodes[j].server == p.RunID && v.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
+		if v.nodes[j].votingRunID == p.RunID && v.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
 			n.barred = true
 			return &BarredError{SameServer, v.names[j], "it is the same server as " + v.names[j] + ", which already votes" + v.rules.sameServerAdvice()}
 		}
 	}
-	n.server, n.slot = p.RunID, p.Slot
+	n.votingRunID, n.slot = p.RunID, p.Slot
 	n.quarantineIfChanged(p, at, v.quarantineLength, v.rules)
-	n.run = p.RunID
-	n.data = p.ReplicationID
+	n.runID = p.RunID
+	n.replicationID = p.ReplicationID
 	n.proxied = p.Proxied
 	return nil
 }
@@ -204,13 +204,13 @@ func (n *member) quarantineIfChanged(p node.Peer, at, length time.Duration, r Ru
 	if r.Strict {
 		return // AcceptMarker decides
 	}
-	if n.run == "" {
+	if n.runID == "" {
 		n.quarantineOnFirstContact(p, at, length, r)
 		return
 	}
 
-	restarted := p.RunID != n.run
-	replaced := p.ReplicationID != "" && p.ReplicationID != n.data
+	restarted := p.RunID != n.runID
+	replaced := p.ReplicationID != "" && p.ReplicationID != n.replicationID
 	// AOF may be off now: a restart reverts an unsaved CONFIG SET appendonly.
 	keepsKeys := r.Durable && !p.Volatile
 	switch {
@@ -316,5 +316,5 @@ func (v *Voters) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
 func (v *Voters) RunID(i int) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.nodes[i].run
+	return v.nodes[i].runID
 }

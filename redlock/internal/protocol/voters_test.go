@@ -270,10 +270,10 @@ func TestServerProcessHasOneVote(t *testing.T) {
 				}
 				seen := map[string]bool{}
 				for _, n := range v.nodes {
-					if n.server != "" && seen[n.server] {
-						t.Fatalf("after claim %d two nodes are %s: %+v", i+1, n.server, v.nodes)
+					if n.votingRunID != "" && seen[n.votingRunID] {
+						t.Fatalf("after claim %d two nodes are %s: %+v", i+1, n.votingRunID, v.nodes)
 					}
-					seen[n.server] = true
+					seen[n.votingRunID] = true
 				}
 			}
 		})
