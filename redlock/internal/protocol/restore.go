@@ -51,8 +51,8 @@ type NodeHistory struct {
 	Vanished int // latest extension that found the key vanished
 }
 
-// set returns the latest round in which the key was set or extended.
-func (n NodeHistory) set() int { return max(n.Extended, n.Restored) }
+// lastWritten returns the latest round in which the key was set or extended.
+func (n NodeHistory) lastWritten() int { return max(n.Extended, n.Restored) }
 
 // Begin returns the number of an extension that is about to start.
 func (p *Placement) Begin() int {
@@ -109,7 +109,7 @@ func (p *Placement) MayRestore(extension int, found []KeyStatus, votes quorum.Ta
 	}
 	// A deletion on one node may be all that the lease can see of a deletion on
 	// the majority.
-	return !slices.ContainsFunc(p.Nodes, func(n NodeHistory) bool { return p.isRecent(n) && n.Vanished > n.set() })
+	return !slices.ContainsFunc(p.Nodes, func(n NodeHistory) bool { return p.isRecent(n) && n.Vanished > n.lastWritten() })
 }
 
 // MayRetryRestore reports whether a restore that node i has denied may be sent again. Until the next
@@ -143,7 +143,7 @@ func (p *Placement) IsInconclusive(extension int, found []KeyStatus) bool {
 
 // isRecent reports whether the key was set or extended on n in or after the
 // anchor. It is then not expected to expire before the anchor's validity ends.
-func (p *Placement) isRecent(n NodeHistory) bool { return n.set() >= p.Anchor }
+func (p *Placement) isRecent(n NodeHistory) bool { return n.lastWritten() >= p.Anchor }
 
 // Restore records that a restore has been queued for node i.
 func (p *Placement) Restore(i int) { p.Nodes[i].Restored = p.Latest }
