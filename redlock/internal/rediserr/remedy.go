@@ -75,8 +75,8 @@ type SentinelMasterError struct{ Err error }
 func (e SentinelMasterError) Error() string { return e.Err.Error() }
 func (e SentinelMasterError) Unwrap() error { return e.Err }
 
-// named extracts the denied command from a NOPERM reply of any server version.
-var named = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`)
+// deniedCommand extracts the denied command from a NOPERM reply of any server version.
+var deniedCommand = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`)
 
 // Remedy returns a suggested fix for an error reply, network error or TLS
 // error. It returns "" for an unknown cause, because a guess could mislead.
@@ -92,7 +92,7 @@ func Remedy(err error) string {
 				return r.remedy
 			}
 		}
-		if command := named.FindStringSubmatch(text); command != nil {
+		if command := deniedCommand.FindStringSubmatch(text); command != nil {
 			return Permit(command[1])
 		}
 		return ""
