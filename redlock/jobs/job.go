@@ -21,13 +21,13 @@ var ErrSkipped = errors.New("jobs: skipped")
 
 // A job holds the arguments of Once or Ensure.
 type job struct {
-	locker    *redlock.Locker // without its wait limit, which applies to the call and not to each step
-	access    lockaccess.Access[*redlock.Locker]
-	waitLimit lockaccess.Access[*redlock.Locker] // the caller's Locker
-	key       string
-	hold      time.Duration // for Ensure, the period
-	fn        lockedFunc
-	call      *jobcall.Call
+	locker       *redlock.Locker // without its wait limit, which applies to the call and not to each step
+	access       lockaccess.Access[*redlock.Locker]
+	callerAccess lockaccess.Access[*redlock.Locker] // the caller's Locker
+	key          string
+	hold         time.Duration // for Ensure, the period
+	fn           lockedFunc
+	call         *jobcall.Call
 }
 
 type lockedFunc = func(context.Context, *redlock.Lease) error
@@ -40,8 +40,8 @@ func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFun
 	case fn == nil:
 		return nil, fmt.Errorf("jobs: function is nil%.0w", redlock.ErrInvalid)
 	}
-	j := &job{waitLimit: lockaccess.To(locker), key: key, hold: hold, fn: fn}
-	j.locker = j.waitLimit.WithoutMaxWait()
+	j := &job{callerAccess: lockaccess.To(locker), key: key, hold: hold, fn: fn}
+	j.locker = j.callerAccess.WithoutMaxWait()
 	j.access = lockaccess.To(j.locker)
 	return j, j.access.CheckKey(key)
 }

@@ -60,7 +60,7 @@ func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Dur
 	}
 	retries := j.access.Retries()
 	j.call = retries.Begin(key, j.access.Now())
-	if limit, _ := j.waitLimit.MaxWait(); limit > 0 {
+	if limit, _ := j.callerAccess.MaxWait(); limit > 0 {
 		err = j.tryThroughOutages(ctx, j.tryTick, j.tickPause)
 	} else {
 		err = j.tryTick(ctx, ctx)

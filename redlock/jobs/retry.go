@@ -79,7 +79,7 @@ type tryFunc func(ctx, wait context.Context) error
 // passes. The error then wraps that cause and the failure that chooseFailure has kept. At the
 // wait limit, it also wraps ErrNoQuorum.
 func (j *job) tryThroughOutages(ctx context.Context, try tryFunc, pause func(n int) time.Duration) error {
-	wait, stop := j.waitLimit.LimitWait(ctx)
+	wait, stop := j.callerAccess.LimitWait(ctx)
 	defer stop()
 	var outage error // the failure to report if the wait ends
 	for n := 0; ; n++ {
