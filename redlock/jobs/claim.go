@@ -47,16 +47,16 @@ func (j *job) claimTick(ctx context.Context) (*redlock.Lease, error) {
 		case failure.Local, verdict == split.Taken:
 			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
 		case verdict == split.Undecided:
-			return nil, undecided(err)
+			return nil, undecidedError(err)
 		}
 		previous = votes
 		j.awaitUndo(ctx, n)
 	}
 }
 
-// undecided returns the error for a claim that failed with err although no other
+// undecidedError returns the error for a claim that failed with err although no other
 // claim is known to have won.
-func undecided(err error) error {
+func undecidedError(err error) error {
 	if !errors.Is(err, redlock.ErrHeld) {
 		return err
 	}
