@@ -31,8 +31,8 @@ func (b *exclusion) text() string {
 	return b.why + ": " + b.fix
 }
 
-// now is the time at which all answers are judged.
-var now clock.Instant
+// judgedAt is the time at which all answers are judged.
+var judgedAt clock.Instant
 
 // admitAll applies the voting rules to the reported facts and returns, for each
 // node, why it cannot vote, or nil. If two nodes are the same server, only one
@@ -42,18 +42,18 @@ func (r Rules) admitAll(answers []Answer) []error {
 	for i, a := range answers {
 		names[i] = a.Node
 	}
-	voters := protocol.NewVoters(names, r.Rules, now)
+	voters := protocol.NewVoters(names, r.Rules, judgedAt)
 	for _, admitted := range []bool{true, false} {
 		for i, a := range answers {
 			if a.Facts == nil || a.Facts.Loading || (a.Met && !a.Barred) != admitted {
 				continue
 			}
-			why[i] = voters.Admit(i, a.peer(), now)
+			why[i] = voters.Admit(i, a.peer(), judgedAt)
 			if why[i] == nil && r.Strict && a.MarkerErr == nil {
 				why[i] = admitMarker(voters, i, a)
 			}
 			if why[i] == nil && !a.Met {
-				if q := voters.Quarantined(i, now, now); q != nil {
+				if q := voters.Quarantined(i, judgedAt, judgedAt); q != nil {
 					why[i] = q
 				}
 			}
@@ -67,7 +67,7 @@ func (a Answer) peer() node.Peer {
 	if a.Peer != nil {
 		p := *a.Peer
 		if !p.Time.IsZero() {
-			p.Time = now.Wall().Add(p.Time.Sub(a.Connected.Wall()))
+			p.Time = judgedAt.Wall().Add(p.Time.Sub(a.Connected.Wall()))
 		}
 		return p
 	}
@@ -81,7 +81,7 @@ func (a Answer) peer() node.Peer {
 		p.Eviction = f.MaxMemoryPolicy
 	}
 	if f.Clock != nil {
-		p.Time = now.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
+		p.Time = judgedAt.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
 	}
 	if f.Cluster && f.ClusterNodes < 1 {
 		p.ClusterNodes = -1

@@ -24,7 +24,7 @@ func admitMarker(voters *protocol.Voters, i int, a Answer) error {
 	case next.TTL != 0:
 		return errNeedsMarker
 	}
-	voters.AcceptMarker(i, p, a.Marker, a.Marker, voters.BeginProbe(i, now), now)
+	voters.AcceptMarker(i, p, a.Marker, a.Marker, voters.BeginProbe(i, judgedAt), judgedAt)
 	return nil
 }
 
