@@ -92,7 +92,7 @@ func (a Answer) peer() node.Peer {
 // findExclusion returns the reason why a node cannot vote, or nil. elected is
 // the node's result from admitAll. Reasons that time does not remove come first, so
 // that nobody waits for the end of a quarantine in vain.
-func (r Rules) findExclusion(a Answer, elected error) *exclusion {
+func (r Rules) findExclusion(a Answer, admitErr error) *exclusion {
 	f := a.Facts
 	if f == nil {
 		why := "does not answer" // the doctor command matches this prefix
@@ -111,10 +111,10 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 			fix = "use a redis+sentinel:// URL, or the address of an independent master" + rediserr.SeeMoving
 		}
 		return &exclusion{why: "is a sentinel", fix: fix}
-	case errors.As(elected, &barred):
+	case errors.As(admitErr, &barred):
 		return r.barExclusion(a, barred)
 	}
-	return cmp.Or(r.failureExclusion(a), r.temporaryExclusion(a, elected))
+	return cmp.Or(r.failureExclusion(a), r.temporaryExclusion(a, admitErr))
 }
 
 // failureExclusion returns the exclusion for a node on which every acquire fails, or
@@ -146,12 +146,12 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 
 // temporaryExclusion returns the exclusion for a node that is going to vote, or nil
 // if it already does.
-func (r Rules) temporaryExclusion(a Answer, elected error) *exclusion {
+func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	var quarantined *node.QuarantineError
 	if errors.As(a.Standing, &quarantined) {
 		return r.explainQuarantine(a, quarantined)
 	}
-	if marker := r.markerExclusion(a, elected); marker != nil {
+	if marker := r.markerExclusion(a, admitErr); marker != nil {
 		return marker
 	}
 	restarted := a.Run != "" && a.Run != a.Facts.RunID
@@ -169,7 +169,7 @@ func (r Rules) temporaryExclusion(a Answer, elected error) *exclusion {
 	if a.Standing != nil { // disconnected, or ineligible when last connected
 		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
 	}
-	if errors.As(elected, &quarantined) {
+	if errors.As(admitErr, &quarantined) {
 		return r.explainQuarantine(a, quarantined)
 	}
 	return nil

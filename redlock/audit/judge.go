@@ -79,13 +79,13 @@ func Judge(answers []Answer, r Rules) *Report {
 		}
 	}
 	nth := 0
-	elected := r.admitAll(answers)
+	admitErrs := r.admitAll(answers)
 	for i, a := range answers {
 		n := NodeReport{Node: a.Node, Votes: true, Facts: a.Facts}
 		add := func(s Severity, format string, args ...any) {
 			report.Findings = append(report.Findings, Finding{s, a.Node, fmt.Sprintf(format, args...)})
 		}
-		if b := r.findExclusion(a, elected[i]); b != nil {
+		if b := r.findExclusion(a, admitErrs[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
 			n.QuarantineCause, n.NeedsMarker = b.cause, b.needsMarker
 			add(Problem, "%s", b.text())

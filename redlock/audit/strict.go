@@ -30,11 +30,11 @@ func admitMarker(voters *protocol.Voters, i int, a Answer) error {
 
 // markerExclusion returns the reason why a node's marker keeps it from voting, or
 // nil. elected is the node's result from admitAll.
-func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
+func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 	switch {
 	case !r.Strict:
 		return nil
-	case a.MarkerID != 0 && (a.MarkerID != protocol.MarkerID(a.Marker) || elected == errNeedsMarker):
+	case a.MarkerID != 0 && (a.MarkerID != protocol.MarkerID(a.Marker) || admitErr == errNeedsMarker):
 		q := &node.QuarantineError{For: r.Quarantine(), MaxTTL: r.MaxTTL}
 		switch {
 		case a.Run == a.Facts.RunID:
@@ -45,14 +45,14 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 			q.Why, q.Cause = "restarted since it was last contacted", node.CauseRestart
 		}
 		return quarantineExclusion(q)
-	case elected != errNeedsMarker:
+	case admitErr != errNeedsMarker:
 		return nil
 	}
 	fix := r.UnusedFix()
 	if protocol.IsShortened(a.Marker) {
 		fix += "; if the server shortens the TTL of the next marker too, use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort
 	}
-	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
+	return &exclusion{why: admitErr.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }
 
 // checkMaxTTL adds a note if a client with a longer MaxTTL wrote the node's marker. It is
