@@ -14,9 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// largestOffset is the largest clock offset that causes no warning. It is half
+// maxClockOffset is the largest clock offset that causes no warning. It is half
 // the amount by which a proposed fencing token may be ahead of a node's clock.
-const largestOffset = 500 * time.Millisecond
+const maxClockOffset = 500 * time.Millisecond
 
 // An addFunc adds a finding, whose text is formatted as by [fmt.Sprintf].
 type addFunc func(s Severity, format string, args ...any)
@@ -60,7 +60,7 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 			rtt, r.NodeTimeout, latencyFix)
 	}
 	if c := n.ClockOffset; c != nil {
-		if off := certainOffset(*c); off > largestOffset {
+		if off := certainOffset(*c); off > maxClockOffset {
 			add(r.riskSeverity(), "has a clock that is %s the others: %s", describeOffset(*c), r.clockConsequence())
 		}
 	}
@@ -182,7 +182,7 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 	case n%2 == 0:
 		add(Note, "%d nodes tolerate no more failures than %d: remove or add a node", n, n-1)
 	}
-	if off := certainOffset(clock); off > largestOffset && n > 1 {
+	if off := certainOffset(clock); off > maxClockOffset && n > 1 {
 		add(r.riskSeverity(), "this machine's clock is %s the nodes' clocks: %s", describeOffset(clock), r.clockConsequence())
 	}
 	if !r.Durable && !r.BestEffort && !slices.ContainsFunc(report.Nodes, func(n NodeReport) bool { return n.Durable != "yes" || n.Facts.Discovery != "" }) {
