@@ -53,8 +53,8 @@ func (m *Model) afterReturn() phase {
 // granted summarizes the fencing tokens that the attempt has received.
 func (at *attempt) granted() (granted protocol.Fences) {
 	for _, d := range at.at {
-		if d.heard != 0 {
-			granted = granted.With(fence.Token(d.heard))
+		if d.granted != 0 {
+			granted = granted.With(fence.Token(d.granted))
 		}
 	}
 	return granted
@@ -74,8 +74,8 @@ func (at *attempt) choose(fence Counter, timingHolds bool) {
 		return
 	}
 	for n := range at.at {
-		if at.at[n].heard != fence {
-			at.at[n].heard = 0
+		if at.at[n].granted != fence {
+			at.at[n].granted = 0
 		}
 	}
 }
@@ -85,6 +85,6 @@ func (at *attempt) choose(fence Counter, timingHolds bool) {
 func (at *attempt) enter(p phase) {
 	at.phase, at.floor = p, 0
 	for n := range at.at {
-		at.at[n].heard = 0
+		at.at[n].granted = 0
 	}
 }

@@ -55,8 +55,8 @@ type attempt struct {
 
 // An exchange is the state of an attempt with respect to one node.
 type exchange struct {
-	sends uint8   // how many more times the node may execute the request
-	heard Counter // counter value that the client has recorded for the node; cleared on return
+	sends   uint8   // how many more times the node may execute the request
+	granted Counter // counter value that the client has recorded for the node; cleared on return
 }
 
 type phase uint8

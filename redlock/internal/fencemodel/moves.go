@@ -86,7 +86,7 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 			list = append(list, move{happened, heard})
 		}
 		if node != s.nodes[n] {
-			happened.unheard = true
+			happened.replyLost = true
 			list = append(list, move{happened, to})
 		}
 	}
@@ -98,9 +98,9 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 func (at *attempt) recordGrant(n int, fence Counter) {
 	switch {
 	case at.phase != stamping:
-		at.at[n].heard = fence
+		at.at[n].granted = fence
 	case protocol.CountsForFence(toFence(fence), toFence(at.fence)):
-		at.at[n].heard = at.fence
+		at.at[n].granted = at.fence
 	}
 }
 
@@ -114,16 +114,16 @@ func (m *Model) stamp(s *state, a, n int, list []move) []move {
 	}
 	node, good := m.Stamp(s.nodes[n], token(a), stamper.fence)
 	happened := step{what: stamps, attempt: a, node: n, fence: stamper.fence}
-	if good && stamper.phase == stamping && stamper.at[n].heard != stamper.fence {
+	if good && stamper.phase == stamping && stamper.at[n].granted != stamper.fence {
 		to := *s
 		to.nodes[n] = node
-		to.attempts[a].at[n].heard = stamper.fence
+		to.attempts[a].at[n].granted = stamper.fence
 		list = append(list, move{happened, to})
 	}
 	if node != s.nodes[n] {
 		to := *s
 		to.nodes[n] = node
-		happened.unheard = true
+		happened.replyLost = true
 		list = append(list, move{happened, to})
 	}
 	return list
@@ -156,7 +156,7 @@ func (m *Model) expire(s *state, a, n int, list []move) []move {
 	}
 	to := *s
 	to.nodes[n].Owner = 0
-	if m.TimingHolds && owner.at[n].heard != 0 {
+	if m.TimingHolds && owner.at[n].granted != 0 {
 		to.attempts[a].markOverdue()
 	}
 	return append(list, move{step{what: expires, attempt: a, node: n}, to})

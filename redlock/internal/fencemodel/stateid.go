@@ -95,7 +95,7 @@ func (m *Model) pack(s *state, order []int) stateID {
 		column := number[node.Owner]<<counterBits | uint64(node.Counter)
 		for _, a := range order {
 			d := s.attempts[a].at[n]
-			column = column<<(sendsBits+counterBits) | uint64(d.sends)<<counterBits | uint64(d.heard)
+			column = column<<(sendsBits+counterBits) | uint64(d.sends)<<counterBits | uint64(d.granted)
 		}
 		columns[n] = column
 	}
@@ -117,7 +117,7 @@ func (m *Model) unpack(k stateID) state {
 	for n := m.Nodes - 1; n >= 0; n-- {
 		for a := m.Attempts - 1; a >= 0; a-- {
 			d := &s.attempts[a].at[n]
-			d.heard = Counter(k.pop(counterBits))
+			d.granted = Counter(k.pop(counterBits))
 			d.sends = uint8(k.pop(sendsBits))
 		}
 		s.nodes[n].Counter = Counter(k.pop(counterBits))

@@ -52,11 +52,11 @@ func (m *Model) trace(way []stateID) Trace {
 
 // A step describes the event in a move.
 type step struct {
-	what    what
-	attempt int
-	node    int
-	fence   Counter
-	unheard bool // the client never receives the reply
+	what      what
+	attempt   int
+	node      int
+	fence     Counter
+	replyLost bool // the client never receives the reply
 }
 
 type what uint8
@@ -77,7 +77,7 @@ const (
 func (s step) String() string {
 	a, n := name(token(s.attempt)), s.node+1
 	unheard := ""
-	if s.unheard {
+	if s.replyLost {
 		unheard = ", reply lost"
 	}
 	switch s.what {
