@@ -16,7 +16,7 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 	if at.phase == holding {
 		to := *s
 		to.attempts[a].phase = ended
-		return append(list, move{step{what: ends, attempt: a}, to})
+		return append(list, move{step{kind: ends, attempt: a}, to})
 	}
 	if !at.phase.listening() {
 		return list
@@ -28,15 +28,15 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 		to := *s
 		to.attempts[a].fence = chosen
 		to.attempts[a].enter(m.afterReturn())
-		list = append(list, move{step{what: returns, attempt: a, fence: chosen}, to})
+		list = append(list, move{step{kind: returns, attempt: a, fence: chosen}, to})
 	case granted.Granted >= quorum.Majority(m.Nodes) && at.phase != stamping:
 		to := *s
 		to.attempts[a].choose(chosen, m.TimingHolds)
-		list = append(list, move{step{what: chooses, attempt: a, fence: chosen}, to})
+		list = append(list, move{step{kind: chooses, attempt: a, fence: chosen}, to})
 	}
 	to := *s
 	to.attempts[a].enter(failed)
-	return append(list, move{step{what: givesUp, attempt: a}, to})
+	return append(list, move{step{kind: givesUp, attempt: a}, to})
 }
 
 // afterReturn returns the phase that an attempt enters when it succeeds:

@@ -50,7 +50,7 @@ func (m *Model) begin(s *state, a int, list []move) []move {
 			began.floor = max(began.floor, other.fence)
 		}
 	}
-	return append(list, move{step{what: begins, attempt: a}, to})
+	return append(list, move{step{kind: begins, attempt: a}, to})
 }
 
 // request appends the moves in which node n executes the acquire request of
@@ -79,7 +79,7 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 		to := *s
 		to.nodes[n] = node
 		to.attempts[a].at[n].sends--
-		happened := step{what: grants, attempt: a, node: n, fence: fence}
+		happened := step{kind: grants, attempt: a, node: n, fence: fence}
 		if asker.phase.listening() {
 			heard := to
 			heard.attempts[a].recordGrant(n, fence)
@@ -113,7 +113,7 @@ func (m *Model) stamp(s *state, a, n int, list []move) []move {
 		return list
 	}
 	node, good := m.Stamp(s.nodes[n], token(a), stamper.fence)
-	happened := step{what: stamps, attempt: a, node: n, fence: stamper.fence}
+	happened := step{kind: stamps, attempt: a, node: n, fence: stamper.fence}
 	if good && stamper.phase == stamping && stamper.at[n].granted != stamper.fence {
 		to := *s
 		to.nodes[n] = node
@@ -142,7 +142,7 @@ func (m *Model) release(s *state, a, n int, list []move) []move {
 	}
 	to := *s
 	to.nodes[n] = node
-	return append(list, move{step{what: releases, attempt: a, node: n}, to})
+	return append(list, move{step{kind: releases, attempt: a, node: n}, to})
 }
 
 // expire appends the move in which the key of attempt a expires on node n. If
@@ -159,7 +159,7 @@ func (m *Model) expire(s *state, a, n int, list []move) []move {
 	if m.TimingHolds && owner.at[n].granted != 0 {
 		to.attempts[a].markOverdue()
 	}
-	return append(list, move{step{what: expires, attempt: a, node: n}, to})
+	return append(list, move{step{kind: expires, attempt: a, node: n}, to})
 }
 
 // markOverdue records that the attempt can no longer succeed. The client may be
@@ -180,5 +180,5 @@ func (m *Model) loseData(s *state, n int, list []move) []move {
 	to := *s
 	to.losses--
 	to.nodes[n] = Node{}
-	return append(list, move{step{what: loses, node: n}, to})
+	return append(list, move{step{kind: loses, node: n}, to})
 }

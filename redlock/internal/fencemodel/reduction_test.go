@@ -15,7 +15,7 @@ func searchUnreduced(m *Model) (states map[state]bool, broken int) {
 		var next []state
 		for _, s := range front {
 			for _, mv := range m.moves(&s, nil) {
-				if mv.step.what == returns && m.violatedProperty(&s, mv.step.attempt, mv.step.fence) != Intact {
+				if mv.step.kind == returns && m.violatedProperty(&s, mv.step.attempt, mv.step.fence) != Intact {
 					return states, depth
 				}
 				if !states[mv.to] {

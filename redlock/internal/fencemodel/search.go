@@ -36,7 +36,7 @@ func (m *Model) Search() Result {
 		list = m.moves(&s, list[:0])
 		for j := range list {
 			next := &list[j]
-			if next.step.what == returns {
+			if next.step.kind == returns {
 				if p := m.violatedProperty(&s, next.step.attempt, next.step.fence); p != Intact {
 					way := append(seen.pathTo(i), m.canonicalID(&next.to))
 					return Result{States: len(seen.ids), Depth: len(way) - 1, Broken: p, Trace: m.trace(way)}

@@ -52,17 +52,17 @@ func (m *Model) trace(way []stateID) Trace {
 
 // A step describes the event in a move.
 type step struct {
-	what      what
+	kind      stepKind
 	attempt   int
 	node      int
 	fence     Counter
 	replyLost bool // the client never receives the reply
 }
 
-type what uint8
+type stepKind uint8
 
 const (
-	begins what = iota
+	begins stepKind = iota
 	grants
 	chooses
 	stamps
@@ -80,7 +80,7 @@ func (s step) String() string {
 	if s.replyLost {
 		unheard = ", reply lost"
 	}
-	switch s.what {
+	switch s.kind {
 	case begins:
 		return a + " begins"
 	case grants:
