@@ -18,7 +18,7 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 		to.attempts[a].phase = ended
 		return append(list, move{step{kind: ends, attempt: a}, to})
 	}
-	if !at.phase.listening() {
+	if !at.phase.collectsGrants() {
 		return list
 	}
 	granted := at.granted()

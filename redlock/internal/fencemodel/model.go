@@ -71,9 +71,9 @@ const (
 	failed         // will never hold the lock
 )
 
-func (p phase) listening() bool { return p == asking || p == overdue || p == stamping }
-func (p phase) mayReturn() bool { return p == idle || p == asking || p == stamping }
-func (p phase) returned() bool  { return p == holding || p == ended }
+func (p phase) collectsGrants() bool { return p == asking || p == overdue || p == stamping }
+func (p phase) mayReturn() bool      { return p == idle || p == asking || p == stamping }
+func (p phase) returned() bool       { return p == holding || p == ended }
 
 func token(attempt int) Token { return Token(attempt + 1) }
 

@@ -80,7 +80,7 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 		to.nodes[n] = node
 		to.attempts[a].at[n].sends--
 		happened := step{kind: grants, attempt: a, node: n, fence: fence}
-		if asker.phase.listening() {
+		if asker.phase.collectsGrants() {
 			heard := to
 			heard.attempts[a].recordGrant(n, fence)
 			list = append(list, move{happened, heard})
