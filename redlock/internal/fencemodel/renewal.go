@@ -56,7 +56,7 @@ type renewalState struct {
 	won            uint8 // the latest extension that succeeded
 	overdue        uint8 // bit set of extensions that counted a key which has since expired
 	expired        bool  // A is no longer valid
-	rivalDone      bool  // B has given up
+	bGaveUp        bool  // B has given up
 	freedAfter     uint8 // if the operator has finished, latest at that time plus one
 }
 
@@ -72,7 +72,7 @@ type site struct {
 	confirmed bool    // see lane.Lane.HasConfirmed
 	relied    bool    // A's validity relies on the key
 	deleted   bool    // with DeletesOnce, the operator has been here
-	rival     Counter // the value that the node granted to B
+	grantToB  Counter // the value that the node granted to B
 }
 
 // A renewalStep describes a move. text refers to the node as %[1]d and to the
@@ -146,7 +146,7 @@ func (m *Renewal) canonical(s renewalState) renewalState {
 }
 
 func (at *site) sortKey() (key [14 + maxExtensions]byte) {
-	key = [...]byte{byte(at.Owner), byte(at.Counter), at.extended, at.anchored, at.restored, at.vanished, at.executed, at.unsettled, byte(at.rival), len(key) - 1: 0}
+	key = [...]byte{byte(at.Owner), byte(at.Counter), at.extended, at.anchored, at.restored, at.vanished, at.executed, at.unsettled, byte(at.grantToB), len(key) - 1: 0}
 	for i, set := range [...]bool{at.restoring, at.confirmed, at.relied, at.deleted} {
 		if set {
 			key[9+i] = 1

@@ -147,12 +147,12 @@ func (m *Renewal) compete(s renewalState, yield yielder) {
 	for n := range uint8(m.Nodes) {
 		to := s
 		switch at := &to.at[n]; {
-		case at.rival != 0:
-			granted = granted.With(toFence(at.rival))
-		case !s.rivalDone && at.Owner == 0:
-			at.Node, at.rival = at.Acquire(tokenB, 0)
+		case at.grantToB != 0:
+			granted = granted.With(toFence(at.grantToB))
+		case !s.bGaveUp && at.Owner == 0:
+			at.Node, at.grantToB = at.Acquire(tokenB, 0)
 			yield(renewalStep{"node %[1]d grants B's request", n, 0}, to, Intact)
-		case s.rivalDone && at.Owner == tokenB:
+		case s.bGaveUp && at.Owner == tokenB:
 			at.Node, _ = at.Release(tokenB)
 			yield(renewalStep{"B's key on node %[1]d is released or expires", n, 0}, to, Intact)
 		}
@@ -164,19 +164,19 @@ func (m *Renewal) compete(s renewalState, yield yielder) {
 	case Counter(granted.Largest) <= fenceA:
 		yield(step, s, Ordered)
 	}
-	s.rivalDone = true
+	s.bGaveUp = true
 	for n := range s.at {
-		s.at[n].rival = 0
+		s.at[n].grantToB = 0
 	}
 	yield(renewalStep{"B gives up", 0, 0}, s, Intact)
 }
 
 // expire yields the moves in which A or one of its keys expires.
 func (m *Renewal) expire(s renewalState, yield yielder) {
-	ended := renewalState{expired: true, rivalDone: s.rivalDone}
+	ended := renewalState{expired: true, bGaveUp: s.bGaveUp}
 	for n := range uint8(m.Nodes) {
 		at := s.at[n]
-		ended.at[n] = site{Node: at.Node, restoring: at.restoring, rival: at.rival}
+		ended.at[n] = site{Node: at.Node, restoring: at.restoring, grantToB: at.grantToB}
 		if at.Owner != tokenA || at.relied {
 			continue
 		}
