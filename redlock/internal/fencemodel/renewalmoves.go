@@ -69,7 +69,7 @@ func (m *Renewal) extend(s renewalState, e, n uint8, yield yielder) {
 	}
 	at.unsettled &^= 1 << e
 	p := m.placement(&s)
-	found, _ := m.findings(&s, e)
+	found, _ := m.keyStatuses(&s, e)
 	p.Record(int(e), found)
 	s.store(p)
 	yield(renewalStep{text, n, e}, s, Intact)
@@ -77,7 +77,7 @@ func (m *Renewal) extend(s renewalState, e, n uint8, yield yielder) {
 
 // decideExtension yields the moves in which A acts on the replies to extension e.
 func (m *Renewal) decideExtension(s renewalState, e uint8, yield yielder) {
-	found, votes := m.findings(&s, e)
+	found, votes := m.keyStatuses(&s, e)
 	if quorum.Decide(votes) == quorum.Won && s.overdue&(1<<e) == 0 && e > s.won {
 		step := renewalStep{"extension %[2]d succeeds", 0, e}
 		switch {
@@ -192,8 +192,8 @@ func (m *Renewal) expire(s renewalState, yield yielder) {
 	yield(renewalStep{"A expires", 0, 0}, ended, Intact)
 }
 
-// findings returns the replies to extension e, and their tally.
-func (m *Renewal) findings(s *renewalState, e uint8) (found []protocol.KeyStatus, votes quorum.Tally) {
+// keyStatuses returns the replies to extension e, and their tally.
+func (m *Renewal) keyStatuses(s *renewalState, e uint8) (found []protocol.KeyStatus, votes quorum.Tally) {
 	found = make([]protocol.KeyStatus, m.Nodes)
 	for n := range found {
 		found[n] = s.at[n].found[e]
