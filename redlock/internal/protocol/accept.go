@@ -11,14 +11,15 @@ import (
 // A markerReading is what a new connection has found on a node. The client's times are
 // relative to Voters.born.
 type markerReading struct {
-	peer             node.Peer
-	marker           marker
+	peer             node.Peer     // the server that the connection has reached
+	marker           marker        // the marker that the server has
 	age              time.Duration // of the marker, by the node's clock; negative if that was set back
 	quarantineLength time.Duration // a full quarantine: the longer of this client's and the writer's
 
-	// sent and received include suspends, so they can be compared with the node's clock.
+	// sent and received are when the client requested the marker and got the reply. They include
+	// suspends, so they can be compared with the node's clock.
 	sent, received time.Duration
-	// at is received without suspends. Quarantines are timed on that clock.
+	// at is when the client got the reply, not counting suspends. Quarantines are timed that way.
 	at time.Duration
 	// clockLead is how far peer.Time is ahead of the client's wall clock.
 	clockLead time.Duration
@@ -38,9 +39,8 @@ func (r markerReading) writtenAt() time.Time {
 // AcceptMarker records the marker that a new connection has found on node i, whose server
 // is p, and quarantines the node if it may have lost keys. It never shortens a quarantine.
 //
-// [Voters.PlanMarker] must have accepted found, which was read between probe and now.
-// replaced is the marker that the connection read first, before it wrote any. It only
-// helps to name the cause.
+// [Voters.PlanMarker] must have accepted found, which was read between probe and now. replaced is
+// the marker that the connection read before it wrote any, and only selects the cause to report.
 func (v *Voters) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, probe Probe, now clock.Instant) {
 	m, _ := parseMarker(found.Value)
 	r := markerReading{
@@ -83,7 +83,7 @@ func (v *Voters) newWatch(r markerReading) markerWatch {
 
 // acceptFirstMarker handles the client's first contact with n. The quarantine runs from
 // the writing of the marker, so it may be over already. If the node's clock is ahead, it
-// runs from now instead. e.mu must be held.
+// runs from now instead. v.mu must be held.
 func (v *Voters) acceptFirstMarker(n *member, r markerReading, replaced node.Marker) {
 	n.marker = v.newWatch(r)
 	p := r.peer
@@ -117,7 +117,7 @@ func (v *Voters) acceptFirstMarker(n *member, r markerReading, replaced node.Mar
 
 // acceptSameMarker handles a node that has the marker that the client already knows. It
 // starts a full quarantine if the marker was missing in between, or has aged too fast.
-// e.mu must be held.
+// v.mu must be held.
 func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 	w := &n.marker
 	if w.failed == errMarkerMissing {
@@ -144,7 +144,7 @@ func (v *Voters) acceptSameMarker(n *member, r markerReading) {
 
 // acceptChangedMarker handles a node whose marker was replaced since the client last saw
 // it. The quarantine runs from the writing of the new marker if canCountAge allows that,
-// and otherwise from now. e.mu must be held.
+// and otherwise from now. v.mu must be held.
 func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 	var elapsed time.Duration // how much of the quarantine has passed
 	if v.canCountAge(&n.marker, r) {
@@ -157,16 +157,16 @@ func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 	n.marker = v.newWatch(r)
 }
 
-// canCountAge reports whether the age of the new marker in r counts toward the quarantine,
-// as it does on first contact. old watches the marker that it has replaced. Counting spares
-// a client the wait for a fault that ended while it was frozen or cut off.
+// canCountAge reports whether the age of the new marker in r may be subtracted from the quarantine,
+// as it is on first contact. old is the record of the previous marker. Subtracting spares a client
+// the wait for a fault that ended while it was frozen or cut off.
 //
-// The age counts only if the new marker was written after the old one was last seen, and
-// nothing suggests a later fault or a wrong clock. False is always safe. PROOFS.md in
-// package fencemodel has the argument.
+// The age counts only if the new marker was written after the old one was last seen, and nothing
+// suggests a later fault or a wrong clock. False is always safe. See PROOFS.md in package
+// fencemodel.
 func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
-	// The writer must have allowed for this client's leases. If it did not, PlanMarker
-	// replaces the marker.
+	// The writer's quarantine must be long enough for this client's leases. PlanMarker replaces a
+	// marker whose quarantine is shorter.
 	if r.marker.quarantineLength < v.quarantineLength {
 		return false
 	}
@@ -186,7 +186,8 @@ func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 		return false
 	}
 
-	// If the old marker would now show a jump of the clock, that may have aged the new one too.
+	// Compute the age that the old marker would have now. If it is too high, the node's clock has
+	// jumped, which may have aged the new marker too.
 	oldAge := r.peer.Time.Sub(old.written)
 	maxOldAge := old.confirmedBase + v.rules.maxNodeElapsed(r.received) + clockTolerance
 	if oldAge > maxOldAge {
@@ -203,9 +204,9 @@ func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 // machine has been suspended in total.
 func (r Rules) quarantineEnd(at, left, suspended time.Duration) time.Duration {
 	end := at + left
-	// The starts of rounds are compared with the result on a clock that omits suspends, so a
-	// round may have begun earlier than it seems. If by more than MaxTTL, it has no validity.
-	// An end in the past therefore moves later by that much, but not beyond the present.
+	// Move an end in the past later by the time suspended, at most MaxTTL, but not beyond at. It is
+	// compared with the start times of rounds, which omit suspends, so a round may have begun
+	// earlier than it seems. A round that began over MaxTTL earlier has no validity left.
 	delayed := min(at, end+min(suspended, r.MaxTTL))
 	return max(end, delayed)
 }
@@ -228,7 +229,7 @@ func (w *markerWatch) explainChange(r markerReading, elapsed time.Duration) (cau
 	default:
 		cause, what = node.CauseFailover, "failed over"
 	}
-	if unseen-elapsed > r.quarantineLength { // nothing dates the fault, and it may be much older
+	if unseen-elapsed > r.quarantineLength { // ago only dates the discovery; the fault may be much older
 		what += ", which was noticed"
 	}
 	return cause, what, elapsed

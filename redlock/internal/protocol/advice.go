@@ -8,9 +8,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// UnusedFix explains what to do about a node on which no client has written a marker. It
-// names the prefix, because a forgotten or misspelled one has no marker either. It does not
-// suggest starting a client: that would use up the quarantine that protects a later move.
+// UnusedFix returns the advice for a node on which no client has written a marker. It names the key
+// prefix, because a forgotten or misspelled prefix has no marker either. It does not suggest
+// starting a client: the quarantine would then be over before a later move from another server, when
+// it has to outlast the locks on that server.
 func (r Rules) UnusedFix() string {
 	prefix := "no key prefix"
 	if r.KeyPrefix != "" {
@@ -23,11 +24,11 @@ func (r Rules) UnusedFix() string {
 // MaxTTLFix explains how to resolve a difference that [Rules.OtherMaxTTL] has found.
 const MaxTTLFix = "use the same Config.MaxTTL in all clients, and as -max-ttl in commands"
 
-// OtherMaxTTL estimates the MaxTTL of the client that wrote found, from the length of its
-// quarantine. It returns zero if that length fits r, or if the marker records none.
+// OtherMaxTTL estimates the MaxTTL of the client that wrote found, from the quarantine length in
+// that marker. It returns zero if r gives the same length, or if the marker records none.
 func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 	m, _ := parseMarker(found.Value)
-	r.Fenced = false // clients may differ in this
+	r.Fenced = false // the writer may or may not use fencing, so accept both lengths
 	if own := r.Quarantine(); m.quarantineLength == 0 || m.quarantineLength == own || m.quarantineLength == max(own, fencedQuarantine) {
 		return 0
 	}
@@ -45,7 +46,8 @@ const EndsByItself = "this ends by itself"
 // modes that allow failovers follow a host name.
 const AddressFix = "if the nodes' addresses have changed, this client needs a restart"
 
-// sameServerAdvice returns the end of the error for a second address of one server.
+// sameServerAdvice returns AddressFix as a suffix for a SameServer error, or "" if it does not
+// apply.
 func (r Rules) sameServerAdvice() string {
 	if r.mode().AllowsFailover() {
 		return ""
@@ -53,7 +55,7 @@ func (r Rules) sameServerAdvice() string {
 	return " (" + AddressFix + ")"
 }
 
-// adviceFor returns the Advice for a quarantine of n.
+// adviceFor returns the text of [node.QuarantineError.Advice] for a quarantine of n.
 func (r Rules) adviceFor(n *member) string {
 	if n.otherMaxTTL == 0 {
 		return EndsByItself

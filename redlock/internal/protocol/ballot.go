@@ -9,14 +9,11 @@ import (
 )
 
 var (
-	// ErrNoFence means that a node granted a fenced acquire without a valid
-	// fencing token. Only custom Node implementations do this.
+	// ErrNoFence means that a custom Node granted a fenced acquire without a valid fencing token.
 	ErrNoFence = errors.New("granted without a fencing token")
-	// ErrGone means that a node no longer had the key it had granted when the
-	// client tried to set the fence counter.
+	// ErrGone means that a stamp did not find the key that the node had granted.
 	ErrGone = errors.New("granted key no longer exists")
-	// ErrEndless means that an inspected key has no TTL and so cannot be a
-	// lock.
+	// ErrEndless means that an inspected key has no TTL and so cannot be a lock.
 	ErrEndless = errors.New("key has no TTL, so it is application data and not a lock")
 )
 
@@ -29,7 +26,7 @@ var (
 //   - an extend, swap or release that finds no key on a node that may have lost
 //     it in a restart, or that a node denies after a failover
 //
-// For the last case, quarantined must come from [Voters.Forgotten].
+// For the last case, quarantined must come from [Voters.ExcusingQuarantine].
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
 	case granted && quarantined != nil && givesLease(op.Kind):
@@ -48,27 +45,27 @@ func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (q
 	return reply.Vote, reply.Err
 }
 
-// isExcused reports whether the quarantine q, which may be nil, explains a denial. A
-// promoted replica may even have the token of an earlier holder.
+// isExcused reports whether the quarantine q, which may be nil, explains a denial. Any quarantine
+// explains a missing key. A failover also explains another holder, because a promoted replica may
+// still have the lock token of an earlier lease.
 func isExcused(denial *node.Reply, q *node.QuarantineError) bool {
 	return q != nil && (denial.Holder == "" || q.Cause == node.CauseFailover)
 }
 
-// givesLease reports whether a grant of the given kind helps to give or prolong a
-// lease.
+// givesLease reports whether a grant of the given kind helps to give or prolong a lease.
 func givesLease(kind node.OpKind) bool { return kind <= node.OpExtend || kind == node.OpSwap }
 
-// IsFinished reports whether the ballot is decided, or the only nodes yet to vote are
-// those with nothing to release. deferred is the number of such nodes.
-func IsFinished(b *quorum.Ballot, deferred int) bool {
-	return b.Outcome() != quorum.Open || b.Tally().Pending == deferred
+// IsFinished reports whether a round can stop waiting: b is decided, or the only nodes yet to vote
+// have nothing to release because their acquire was withdrawn. withdrawn is their number.
+func IsFinished(b *quorum.Ballot, withdrawn int) bool {
+	return b.Outcome() != quorum.Open || b.Tally().Pending == withdrawn
 }
 
 // Fences summarizes the fence counters of the nodes whose grants count for an
 // attempt. The largest becomes the lease's fencing token.
 type Fences struct {
 	Largest fence.Token // largest counter value
-	At      int         // number of nodes at exactly Largest
+	At      int         // number of nodes whose counter equals Largest
 	Granted int         // number of nodes that granted
 }
 

@@ -9,15 +9,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// ErrNoVoter means that a node is reachable but not eligible to vote, and so
-// receives no operations. Every [*BarredError] matches it.
+// ErrNoVoter means that a node is barred. Every [*BarredError] matches it.
 var ErrNoVoter = errors.New("not a voter")
 
 // A BarredError explains why a node is not eligible to vote.
 type BarredError struct {
 	Bar  Bar    // the reason
 	Twin string // for SameServer, the name of the node that already votes
-	why  string
+	why  string // the reason and its fix, as the error's text states them
 }
 
 // A Bar is a reason why a node is not eligible to vote.
@@ -43,9 +42,8 @@ func (e *BarredError) Error() string { return ErrNoVoter.Error() + ": " + e.why 
 // Is reports whether target is ErrNoVoter.
 func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 
-// checkVoter returns a [*BarredError] if p is not eligible to vote, or nil. Lockers,
-// Init and audits all decide by this rule. Reasons that no setting of the client can
-// remove come first.
+// checkVoter returns a [*BarredError] if p is barred, or nil. Lockers, Init and audits all decide by
+// this rule. If several reasons apply, it prefers one that no setting of the client can remove.
 func (r Rules) checkVoter(p node.Peer) error {
 	canUseCluster := r.mode().AllowsFailover() && r.keepsOneSlot(p)
 	switch {
@@ -75,10 +73,11 @@ func (r Rules) checkVoter(p node.Peer) error {
 	return nil
 }
 
-// keepsOneSlot reports whether all keys on p share a cluster slot.
+// keepsOneSlot reports whether all of this client's keys on p are in one hash slot.
 func (r Rules) keepsOneSlot(p node.Peer) bool { return r.OneSlot || p.Slot != 0 }
 
-// needsHashTag reports whether p may store locks apart from their marker.
+// needsHashTag reports whether Rules.Strict requires a hash tag in the key prefix, because p may
+// otherwise store locks on other shards than their marker.
 func (r Rules) needsHashTag(p node.Peer) bool {
 	return r.Strict && !r.keepsOneSlot(p) && (p.Proxied || p.ClusterNodes < 0)
 }
@@ -94,7 +93,7 @@ func describeUnreported(p node.Peer) string {
 	return "is behind a proxy that hides its process and eviction policy, so Config.Strict cannot detect a failover or eviction"
 }
 
-// AllowFix explains how to let p vote although it leaves facts unreported.
+// AllowFix returns advice on letting p vote although it hides its identity or eviction policy.
 func AllowFix(r Rules, p node.Peer) string {
 	const allow = "set Config.AllowUnidentified (-allow-unidentified in the commands)"
 	if r.needsHashTag(p) {

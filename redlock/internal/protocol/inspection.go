@@ -12,8 +12,8 @@ import (
 // A Holding describes the state of a key on a quorum of nodes.
 type Holding struct {
 	Held    bool          // a quorum stores the same token
-	Token   node.Token    // that token; may be empty if another program set the key
-	Left    time.Duration // time until fewer than a quorum store the token
+	Token   node.Token    // the lock token on a quorum; may be empty if another program set the key
+	Left    time.Duration // time until fewer than a quorum store the lock token
 	NoLock  error         // non-nil if the key is not a lock on a quorum of nodes
 	Certain bool          // the missing replies could not change the result
 }
@@ -23,7 +23,7 @@ type Holding struct {
 func Inspected(replies []*node.Reply) Holding {
 	majority := quorum.Majority(len(replies))
 	left := make(map[node.Token][]time.Duration)
-	silent, odd := 0, 0
+	unknown, notLocks := 0, 0
 	var noLock error
 	for _, r := range replies {
 		switch r.Vote {
@@ -31,14 +31,14 @@ func Inspected(replies []*node.Reply) Holding {
 			left[r.Holder] = append(left[r.Holder], r.Remaining)
 		case quorum.Denied:
 		default:
-			silent++
+			unknown++
 			continue
 		}
 		if r.Err != nil {
-			odd, noLock = odd+1, r.Err
+			notLocks, noLock = notLocks+1, r.Err
 		}
 	}
-	if odd >= majority {
+	if notLocks >= majority {
 		return Holding{NoLock: noLock, Certain: true}
 	}
 	most := 0
@@ -48,11 +48,11 @@ func Inspected(replies []*node.Reply) Holding {
 			return Holding{Held: true, Token: token, Left: expiry.OfQuorum(left, majority), Certain: true}
 		}
 	}
-	return Holding{Certain: most+silent < majority}
+	return Holding{Certain: most+unknown < majority}
 }
 
-// Listed returns the readers and waiters that a quorum of nodes lists. A reader's
-// Remaining is the time until fewer than a quorum do.
+// Listed returns the readers and fair queue waiters of a key that a quorum of the replies to an
+// inspection lists. A reader's Remaining is the time until fewer than a quorum list it.
 func Listed(replies []*node.Reply) (l node.Listing) {
 	majority := quorum.Majority(len(replies))
 	left := make(map[node.Token][]time.Duration)

@@ -15,38 +15,39 @@ import (
 
 // A marker is the parsed value of a node's marker key:
 //
-//	1 <id> <run_id> <replication ID or -> <wait in ms> <node count>
+//	1 <id> <run_id> <replication ID or -> <quarantine length in ms> <node count>
 //
 // The random id is also the key's initial TTL in milliseconds, over a century.
 // One reading of the TTL therefore shows that the key exists, that it is still
 // the same marker, and how far the node's clock has advanced.
 type marker struct {
-	id               int64         // zero if there is no marker
-	runID            string        // server process that the marker was written on
-	replicationID    string        // its replication ID at that time
-	quarantineLength time.Duration // the writer's quarantine, or zero if it knew that no locks were lost
-	nodes            int           // length of the writer's node list, or of the last even one
+	id               int64         // random ID and initial TTL in milliseconds; zero if there is no marker
+	runID            string        // run_id of the server process that the marker was written on
+	replicationID    string        // that server's replication ID when the marker was written
+	quarantineLength time.Duration // that of the writer, or zero if it knew that no locks were lost
+	nodes            int           // node count of the writer, or of the latest client with an even count
 }
 
 const (
 	markerFormat = "1 %d %s %s %d %d"
 	minMarkerID  = int64(1) << 42
 	maxMarkerID  = int64(1) << 46
-	// maxMarkerAge, about 35 years in milliseconds, keeps sums of ages and waits
+	// maxMarkerAge, about 35 years in milliseconds, keeps sums of ages and quarantines
 	// within the range of a time.Duration.
 	maxMarkerAge = int64(1) << 40
 )
 
 // newMarker returns a marker with a new ID for the server p.
-func newMarker(p node.Peer, wait time.Duration, nodes int) node.Marker {
+func newMarker(p node.Peer, quarantineLength time.Duration, nodes int) node.Marker {
 	id := minMarkerID + random.N(maxMarkerID-minMarkerID)
-	m := marker{id, markerField(p.RunID), markerField(p.ReplicationID), wait, nodes}
+	m := marker{id, markerField(p.RunID), markerField(p.ReplicationID), quarantineLength, nodes}
 	return node.Marker{Value: m.String(), TTL: id}
 }
 
-// markerField returns s as one non-empty word.
+// markerField formats s as a field of a marker's value: without spaces, and "-" if it is empty.
 func markerField(s string) string { return cmp.Or(strings.Join(strings.Fields(s), "_"), "-") }
 
+// String returns m as the value of the marker key.
 func (m marker) String() string {
 	return fmt.Sprintf(markerFormat, m.id, m.runID, m.replicationID, m.quarantineLength.Milliseconds(), m.nodes)
 }
@@ -57,9 +58,9 @@ func parseMarker(value string) (m marker, err error) {
 	if value == "" {
 		return marker{}, nil
 	}
-	var wait int64
-	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.runID, &m.replicationID, &wait, &m.nodes)
-	m.quarantineLength = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
+	var millis int64
+	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.runID, &m.replicationID, &millis, &m.nodes)
+	m.quarantineLength = time.Duration(min(max(millis, 0), maxMarkerAge)) * time.Millisecond
 	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
 		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + keyname.Marker + " has an unknown format: " +
 			"upgrade this client if a newer version wrote the key, and otherwise delete it or change Config.KeyPrefix"}
@@ -79,9 +80,9 @@ func markerAge(id, ttl int64) time.Duration {
 	return time.Duration(min(max(id-ttl, -maxMarkerAge), maxMarkerAge)) * time.Millisecond
 }
 
-// isShortened reports whether ttl is too small to be what time has left of m's TTL. The
-// marker's age is then unknown. Dragonfly caps every TTL at 8.5 years, so that a new
-// marker would seem to be a century old.
+// isShortened reports whether ttl is so far below m's initial TTL that the server must have cut it.
+// The marker's age is then unknown. Dragonfly caps every TTL at 8.5 years, so that a new marker
+// would seem to be a century old.
 func (m marker) isShortened(ttl int64) bool { return ttl >= 0 && m.id-ttl >= maxMarkerAge }
 
 // IsShortened reports whether found is a marker that has lost most of its TTL.
@@ -90,12 +91,12 @@ func IsShortened(found node.Marker) bool {
 	return m.isShortened(found.TTL)
 }
 
-// ErrShortMarker excludes a node that does not keep the TTL of a marker.
+// ErrShortMarker bars a node that shortens the TTL of a marker.
 var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
 	"so Config.Strict cannot detect a loss of data: use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort}
 
-// CheckWritten returns [ErrShortMarker] if a node has stored the new marker next
-// without its TTL. found is the marker that the node reported right after the write.
+// CheckWritten returns [ErrShortMarker] if a node has stored the new marker next with a shorter TTL
+// than requested. found is the marker that the node reported right after the write.
 func CheckWritten(next, found node.Marker) error {
 	if next.TTL != 0 && found.Value == next.Value && markerAge(next.TTL, found.TTL) > uptimeTolerance {
 		return ErrShortMarker
@@ -147,40 +148,40 @@ func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker,
 		// This client may hold a longer lease than the marker's writer knew of.
 		return newMarker(p, v.quarantineLength, nodes), nil
 	case nodes%2 == 0 && m.nodes != nodes:
-		// Every change by one node passes through an even count, which is compatible
-		// with the odd counts on both sides.
+		// Record an even node count. Adding or removing nodes one at a time passes through an even
+		// count, whose quorums overlap with those of the odd counts on both sides.
 		m.nodes = nodes
 		return node.Marker{Value: m.String()}, nil
 	}
 	return node.Marker{}, nil
 }
 
-// PlanInit returns the marker to write on each node that has none, and the zero
-// Marker for the others. peers and found describe all nodes. The markers impose no
-// quarantine only if the whole set is new. errs holds a [*BarredError] for each
-// node whose marker excludes this client.
+// PlanInit returns the marker to write on each node that has none, and the zero Marker for the
+// others. peers and found describe all nodes. The markers impose a quarantine unless every node has
+// no marker, was never a replica, and is known to have started within [Rules.Quarantine]. errs holds
+// a [*BarredError] for each node whose marker this client must not use.
 func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
-	var wait time.Duration
+	var quarantineLength time.Duration
 	for i, p := range peers {
 		started := p.Uptime >= 0 && p.Uptime < r.Quarantine()
 		started = started && knowsUptime(p)
 		if found[i].Value != "" || !started || p.ReplicationID != "" {
-			wait = r.Quarantine()
+			quarantineLength = r.Quarantine()
 		}
 	}
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {
 		_, errs[i] = readMarker(found[i], len(peers))
 		if found[i].Value == "" {
-			next[i] = newMarker(p, wait, len(peers))
+			next[i] = newMarker(p, quarantineLength, len(peers))
 		}
 	}
 	return next, errs
 }
 
-// PlanInitUnused is like [Rules.PlanInit] for nodes on which no client holds a lock, so
-// that none needs a quarantine. It also replaces outdated markers. A valid marker keeps
-// its ID and TTL, because running clients would take new ones for a loss of data.
+// PlanInitUnused is like [Rules.PlanInit] for nodes on which no client holds a lock, so that none
+// needs a quarantine. It also replaces markers that PlanMarker would not trust, as after a restart.
+// A valid marker keeps its ID and TTL, because running clients would take new ones for data loss.
 func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {

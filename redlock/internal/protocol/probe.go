@@ -14,9 +14,9 @@ import (
 // in order. An operation that runs after a loss of keys is therefore followed by a
 // probe that misses the old marker, and its grant does not count.
 //
-// A failed probe only ends the connection. The next connection reads the whole
-// marker, finds the cause and starts the quarantine. Findings about clocks are
-// never written to the marker, so a client with a bad clock cannot stop others.
+// A failed probe only ends the connection. The next connection reads the whole marker, finds the
+// cause and starts the quarantine. A client never records a clock jump in the marker, so one with a
+// bad clock cannot stop others.
 
 const (
 	// clockTolerance is the largest step of a node's clock that is ignored.
@@ -38,24 +38,24 @@ var (
 // by the node's clock. The client's times are relative to Voters.born, and include
 // suspends.
 type markerWatch struct {
-	id    int64         // zero before the first marker
+	id    int64         // ID of the last accepted marker; zero before the first
 	runID string        // run_id of the server that had the marker
 	age   time.Duration // greatest age that the current connection has reported
 
-	// Unless the node's clock jumps, the marker's age at the client's time t is at most
-	// base + maxNodeElapsed(t).
-	base     time.Duration // smallest value of age - maxNodeElapsed(sent) among the readings
-	lastSent time.Duration // when the latest of those readings was sent
+	// base is the smallest value of age - maxNodeElapsed(sent) among the readings. Unless the node's
+	// clock jumps, the marker's age at the client's time t is at most base + maxNodeElapsed(t).
+	base     time.Duration
+	lastSent time.Duration // when the latest reading that went into base was sent
 
 	// A failed probe sets these fields, and the next connection interprets them.
-	failed    error // the probe's result; nil if no probe has failed
-	failedTTL int64 // the TTL that it read
-	jumped    bool  // it found the age too high
+	failed    error // error of the failed probe; nil if no probe has failed
+	failedTTL int64 // TTL that the failed probe read, in milliseconds
+	jumped    bool  // the failed probe found the age too high, as after a clock jump
 
 	// A failed probe may have read another marker, which makes base and lastSent
 	// meaningless. It does not change these fields.
 	confirmedAt   time.Duration // when the latest reply that showed this marker was received
-	confirmedBase time.Duration // base at that time
+	confirmedBase time.Duration // value of base at confirmedAt
 	written       time.Time     // node's clock when the marker's age was zero
 }
 
@@ -70,19 +70,18 @@ func (w *markerWatch) confirmedByNodeClock() time.Time { return w.written.Add(w.
 
 // A Probe records the start of one reading of a marker.
 type Probe struct {
-	sent time.Duration // before the request was sent
-	age  time.Duration // age that the node had reported by then
+	sent time.Duration // the client's time just before it sent the reading
+	age  time.Duration // greatest age of the marker that the node had reported before the reading
 }
 
-// BeginProbe returns the Probe for a reading of node i's marker that is about to
-// be sent.
+// BeginProbe returns the Probe for a reading of node i's marker that is about to be sent.
 func (v *Voters) BeginProbe(i int, now clock.Instant) Probe {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return Probe{sent: now.Steady(v.born), age: v.nodes[i].marker.age}
 }
 
-// maxNodeElapsed returns the most that a node's clock may advance in d on the client's.
+// maxNodeElapsed returns the most that a node's clock may advance while the client's advances by d.
 func (r Rules) maxNodeElapsed(d time.Duration) time.Duration { return d + r.Drift.Over(d) }
 
 // record adds a reading of the marker's age, and reports whether the node's clock
@@ -112,7 +111,8 @@ func (v *Voters) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant) er
 		w.failed = errMarkerMissing
 	case age < probe.age-clockTolerance:
 		w.failed = errMarkerChanged
-		// If the clock was set back, it may be corrected before the next reading.
+		// Record the reading anyway. If the clock was set back, it may be corrected before the next
+		// reading, and only the lower base then reveals that jump ahead.
 		w.record(v.rules, age, probe.sent, now.Steady(v.born))
 	case w.record(v.rules, age, probe.sent, now.Steady(v.born)):
 		w.failed, w.jumped = errMarkerChanged, true
@@ -139,8 +139,8 @@ func NeedsProbe(batch []*node.Op) bool {
 // Revoke turns the grants of a batch whose probe failed or got no reply into
 // unknown votes with the reason err.
 //
-// A revoked acquire may be sent again. A later release of its token therefore
-// becomes unknown too: otherwise the key would be set again and never deleted.
+// A revoked acquire may be sent again, so Revoke also makes a later release of its lock token in the
+// batch unknown. If that release counted, the resent acquire would leave a key that nobody deletes.
 func Revoke(batch []*node.Op, err error) {
 	revoked := map[node.Token]bool{}
 	for _, op := range batch {

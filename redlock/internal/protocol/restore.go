@@ -26,29 +26,29 @@ const (
 	Vanished
 )
 
+// isGrant reports whether the node extended the key.
 func (f KeyStatus) isGrant() bool { return f == Kept || f == Gained }
 
 // A Placement records what a lease knows about its key on each node, and decides
 // where the key may be restored. Extensions are numbered from 1, and the acquire
 // is 0. A Placement is not safe for concurrent use.
 //
-// A lease must survive the failure of a minority, so it restores its key even
-// after an extension that found no quorum. But it must end if an operator deletes
-// the key, so restores alone must never add up to a quorum. The nodes of the anchor,
-// the latest round that found the key on a quorum at one instant, therefore do not
-// get a vanished key back. PROOFS.md in package fencemodel has the proof.
+// A lease must survive the failure of a minority, so it restores its key even after an extension
+// that found no quorum. But it must end if an operator deletes the key, so restores alone must never
+// add up to a quorum. A node on which the key was set or extended in or after the anchor therefore
+// does not get a vanished key back. PROOFS.md in package fencemodel has the proof.
 type Placement struct {
 	Latest int           // number of the latest extension that has started
-	Anchor int           // number of the anchor
+	Anchor int           // number of the latest round that found the key on a quorum at one instant
 	Nodes  []NodeHistory // one per node
 }
 
 // A NodeHistory is one node's part of a [Placement]. Its fields are numbers of rounds.
 type NodeHistory struct {
 	Extended int // latest extension that the node granted
-	Anchored int // latest anchor in which the node's finding was Kept
+	Anchored int // latest anchor in which the node's KeyStatus was Kept
 	Restored int // latest extension that had started when a restore was queued
-	Vanished int // latest extension that found the key vanished
+	Vanished int // latest extension that found the key Vanished; zero if a later one found it Missing
 }
 
 // lastWritten returns the latest round in which the key was set or extended.
@@ -94,8 +94,8 @@ func (p *Placement) Record(extension int, found []KeyStatus) {
 	}
 }
 
-// MayRestore reports whether a lease that is still valid may set its key again on
-// node i. found must have been passed to Record, and votes is the extension's tally.
+// MayRestore reports whether a lease that is still valid may set its key again on node i. found must
+// have been passed to Record, and votes is the extension's tally.
 func (p *Placement) MayRestore(extension int, found []KeyStatus, votes quorum.Tally, i int) bool {
 	switch {
 	case found[i] != Missing && found[i] != Vanished, p.Nodes[i].Restored >= extension:
@@ -107,19 +107,19 @@ func (p *Placement) MayRestore(extension int, found []KeyStatus, votes quorum.Ta
 	case found[i] == Vanished && p.isRecent(p.Nodes[i]):
 		return false
 	}
-	// A deletion on one node may be all that the lease can see of a deletion on
-	// the majority.
+	// Restore nothing while the key has vanished from a node on which it cannot have expired yet. An
+	// operator may have deleted it on a majority, of which the lease sees only that node.
 	return !slices.ContainsFunc(p.Nodes, func(n NodeHistory) bool { return p.isRecent(n) && n.Vanished > n.lastWritten() })
 }
 
-// MayRetryRestore reports whether a restore that node i has denied may be sent again. Until the next
-// extension starts, that is the same as if the first restore had been delayed.
+// MayRetryRestore reports whether a restore that node i has denied after the given extension may be
+// sent again. It may until the next extension starts: that is the same as a delayed first restore.
 func (p *Placement) MayRetryRestore(extension, i int) bool {
 	return extension == p.Latest && p.Nodes[i].Restored == extension
 }
 
-// isConfirmed reports whether some node has extended a key that it has had since the
-// anchor. Otherwise the key may have been deleted on all nodes.
+// isConfirmed reports whether found shows that some node has extended a key that it has had since
+// the anchor. If not, the key may have been deleted on all nodes, and must not be restored.
 func (p *Placement) isConfirmed(found []KeyStatus) bool {
 	for i, f := range found {
 		if n := p.Nodes[i]; f.isGrant() && n.Anchored == p.Anchor && (n.Restored == 0 || n.Restored < p.Anchor) {
@@ -129,8 +129,8 @@ func (p *Placement) isConfirmed(found []KeyStatus) bool {
 	return false
 }
 
-// IsInconclusive reports whether a quorum has extended the key, but not in a way
-// that allows a vanished key to be restored. Another extension can decide that.
+// IsInconclusive reports whether the extension should be repeated: a quorum granted it and the key
+// has vanished from a node, but it did not become the anchor, which would allow a restore there.
 func (p *Placement) IsInconclusive(extension int, found []KeyStatus) bool {
 	extended := 0
 	for _, f := range found {

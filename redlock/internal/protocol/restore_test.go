@@ -8,9 +8,9 @@ import (
 )
 
 func TestPlacementRestores(t *testing.T) {
-	findings := map[rune]KeyStatus{'-': Silent, 'K': Kept, 'G': Gained, 'M': Missing, 'V': Vanished}
+	statuses := map[rune]KeyStatus{'-': Silent, 'K': Kept, 'G': Gained, 'M': Missing, 'V': Vanished}
 	for name, test := range map[string]struct {
-		extensions string // the findings of each extension, one letter per node
+		extensions string // the key statuses of each extension, one letter per node
 		want       string // the nodes that the last one restores
 	}{
 		"quorum and a vanished key":     {"KKV", "..x"},
@@ -36,7 +36,7 @@ func TestPlacementRestores(t *testing.T) {
 			var found []KeyStatus
 			var votes quorum.Tally
 			for _, letter := range letters {
-				found = append(found, findings[letter])
+				found = append(found, statuses[letter])
 				switch letter {
 				case '-':
 					votes.Unknown++

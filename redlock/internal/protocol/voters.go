@@ -1,13 +1,18 @@
-// Package protocol makes the lock's safety decisions: which nodes may vote, how
-// a reply is counted, which fencing token a lease gets, and how long it is
-// valid.
+// Package protocol makes the lock's safety decisions: which nodes may vote, how a reply is counted,
+// which fencing token a lease gets, and how long it is valid.
 //
-// It consists of pure functions and [Voters], which tracks the identity of
-// each node. It performs no I/O, never waits, starts no goroutines and does not
-// depend on Redis. The model checker in package fencemodel calls the same
-// functions.
+//   - A barred node is reachable, but is not eligible to vote and receives no operations.
+//   - A quarantine is the time for which a node's grants do not count, because it may have lost
+//     locks that have not expired yet. An excluded node is barred or quarantined.
+//   - A marker is a key on each node whose loss or age reveals lost locks under Rules.Strict. It
+//     has a random ID, which is also its initial TTL. A probe reads its TTL after a batch.
+//   - A stamp raises a node's fence counter to the fencing token that an attempt has chosen.
+//   - A restore sets a valid lease's key again on a node that lacks it.
+//   - The anchor is a lease's latest round that found its key on a quorum at one instant.
 //
-// No other mutex is acquired while an Voters's mutex is held.
+// The package performs no I/O, never waits, starts no goroutines and does not depend on Redis, so
+// the model checker in package fencemodel calls the same functions. Its only mutex is that of
+// [Voters], under which no other is acquired. Read voters.go first, and then ballot.go.
 package protocol
 
 import (
@@ -21,54 +26,48 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A node can be excluded from the quorum in two ways.
+// A barred node is not an independent master: it is a replica, a second address of a server that
+// already votes, or a member of a multi-node cluster. Rules.Strict and Rules.BestEffort change this
+// list; see [Bar].
 //
-// A barred node is not an independent master: it is a replica, a second address
-// of a server that already votes, or a member of a multi-node cluster.
-// Rules.Strict and Rules.BestEffort change this list; see [Bar]. A barred node receives no operations
-// and has no vote.
+// Two shards of a cluster that share a master both vote. Each has its own keys and marker, so a
+// fault of that server quarantines both. Barring one would add no safety, and a client that barred
+// the wrong one would have no quorum after a hash slot has moved.
 //
-// Two shards of a cluster that share a master both vote. Each has its own keys and
-// marker, so a fault of that server quarantines both. Barring one would add no safety,
-// and a client that barred the wrong one would have no quorum after a slot has moved.
-//
-// A quarantined node has recently started or had its data replaced, so it may
-// have lost locks that it granted. Its grants, stamps and extensions do not
-// count until all such locks would have expired. Extensions are included
-// because another client's unfinished round may still count a lost grant. The
-// node keeps receiving operations, so that it accumulates the current locks,
-// and its denials count. With Rules.BestEffort, no node is quarantined.
+// A quarantined node has recently started or had its data replaced. Its grants, stamps and
+// extensions do not count until all locks that it may have lost would have expired. Extensions are
+// included because another client's unfinished round may still count a lost grant. The node keeps
+// receiving operations, so that it accumulates the current locks, and its denials count. With
+// Rules.BestEffort, no node is quarantined.
 
 // Rules holds the settings that determine which nodes may vote.
 type Rules struct {
 	MaxTTL    time.Duration // longest TTL that any client uses
 	Drift     clock.Drift   // allowance for clock drift
 	Fenced    bool          // leases have fencing tokens
-	Durable   bool          // nodes keep all keys across a restart
-	Anonymous bool          // nodes may vote without reporting their identity or eviction policy
+	Durable   bool          // Config.DurableNodes: nodes keep all keys across a restart
+	Anonymous bool          // Config.AllowUnidentified: nodes with unknown identity or eviction policy vote
 	Strict    bool          // a marker key on each node decides its quarantine
-	OneSlot   bool          // all keys share a cluster slot
-	KeyPrefix string        // used only in advice
+	OneSlot   bool          // all keys share one hash slot of a cluster
+	KeyPrefix string        // Config.KeyPrefix; used only in the text of advice
 
-	// BestEffort lets a node vote although it may have lost keys. It excludes Fenced,
-	// Durable and Strict.
+	// BestEffort lets a node vote although it may have lost keys. It cannot be combined with Fenced,
+	// Durable or Strict.
 	BestEffort bool
 }
 
-// mode returns the mode that r selects. Rules keeps the two fields, and exports no such
-// method, because the public type audit.Rules embeds it.
+// mode returns the mode that Strict and BestEffort select. Rules has no exported field or method of
+// this internal type, because the public type audit.Rules embeds it.
 func (r Rules) mode() lockmode.Mode { return lockmode.Of(r.Strict, r.BestEffort) }
 
-// fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing
-// tokens are proposed from the clock, so the quarantine must last until the
-// clock exceeds every token that the node has lost. One second covers how far a
-// token may be ahead of the clock, one covers the resolution of the uptime, and
-// the rest covers clock error.
+// fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing tokens are proposed
+// from the clock, so the quarantine must last until the clock exceeds every fencing token that the
+// node has lost. One second covers how far a fencing token may be ahead of the clock, one covers the
+// resolution of the uptime, and the rest covers clock error.
 const fencedQuarantine = 5 * time.Second
 
-// Quarantine returns how long a node's grants do not count after it starts. By
-// the end of that time, all locks that it granted before the start have
-// expired. It is zero with BestEffort.
+// Quarantine returns how long a node's grants do not count after it starts. By the end of that time,
+// all locks that it granted before the start have expired. It is zero with BestEffort.
 func (r Rules) Quarantine() time.Duration {
 	if r.BestEffort {
 		return 0
@@ -82,41 +81,39 @@ func (r Rules) Quarantine() time.Duration {
 	return length
 }
 
-// An Voters tracks which of a Locker's nodes may vote, and from when. It
-// uses a lower bound on elapsed time, so a clock step or a suspend cannot
-// shorten a quarantine. It is safe for concurrent use.
+// Voters tracks which of a Locker's nodes may vote, and from when. It uses a lower bound on elapsed
+// time, so a clock step or a suspend cannot shorten a quarantine. It is safe for concurrent use.
 type Voters struct {
-	rules            Rules
+	rules            Rules         // the settings that determine which nodes may vote
 	quarantineLength time.Duration // how long a quarantine lasts
-	names            []string
-	born             clock.Instant
+	names            []string      // the nodes' names, for errors
+	born             clock.Instant // when NewVoters was called; the origin of the times in nodes
 
 	mu    sync.Mutex // guards nodes
-	nodes []member
+	nodes []member   // one per node, in the order of names
 }
 
-// A member is the voting state of one node. Its times are relative to
-// Voters.born.
+// A member is the voting state of one node. Its times are relative to Voters.born.
 type member struct {
-	barred        bool          // not an independent master when last identified
-	votingRunID   string        // run_id that this node votes for; empty if unknown or rejected
-	slot          int           // Peer.Slot on that server
+	barred        bool          // found to be a replica, cluster member, duplicate or evicting; see endBar
+	votingRunID   string        // run_id that no other node may vote for; empty if unknown or barred
+	slot          int           // hash slot (Peer.Slot) for which the node votes on that server
 	runID         string        // last admitted run_id; empty if there is none
-	replicationID string        // replication ID last reported by that process
-	until         time.Duration // grants count in rounds that start at or after this time
+	replicationID string        // Peer.ReplicationID when last admitted
+	until         time.Duration // end of the quarantine: grants count in rounds that start from then on
 	since         time.Duration // time of the event that caused the quarantine
-	what          string        // description of that event
+	what          string        // the event that caused the quarantine, such as "restarted"
 
 	proxied    bool                 // Peer.Proxied when last admitted
-	cause      node.QuarantineCause // kind of that event
+	cause      node.QuarantineCause // kind of the latest quarantine; empty if there was none
 	unreported bool                 // NewQuarantine has not returned this quarantine yet
-	marker     markerWatch          // used only with Rules.Strict
+	marker     markerWatch          // what is known of the node's marker; used only with Rules.Strict
 
-	otherMaxTTL time.Duration // Rules.OtherMaxTTL of the last accepted marker
+	otherMaxTTL time.Duration // MaxTTL of the accepted marker's writer, or zero; see Rules.OtherMaxTTL
 }
 
-// quarantine starts a quarantine that lasts until the given time, unless the
-// current one lasts longer.
+// quarantine starts a quarantine that lasts until the given time, unless the current one lasts
+// longer. since, cause and what describe the event that led to it.
 func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCause, what string) {
 	if n.cause == "" || until >= n.until {
 		n.until, n.since = until, since
@@ -125,8 +122,7 @@ func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCau
 	}
 }
 
-// NewVoters returns an Voters for the named nodes, none of which has
-// been contacted yet.
+// NewVoters returns the Voters for the named nodes, none of which has been contacted yet.
 func NewVoters(names []string, r Rules, now clock.Instant) *Voters {
 	return &Voters{rules: r, quarantineLength: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
 }
@@ -139,6 +135,7 @@ func (v *Voters) Admit(i int, p node.Peer, now clock.Instant) error {
 	return v.admit(i, p, now.Lower(v.born))
 }
 
+// admit is Admit with the time given relative to v.born.
 func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -179,7 +176,7 @@ func IsDistinctive(runID string) bool { return runID != "" && runID != "0" }
 // knowsUptime reports whether p.Uptime is that of the process that holds the keys.
 func knowsUptime(p node.Peer) bool { return p.RunID != "" && !p.UptimeUnknown && !p.Proxied }
 
-// endBar quarantines the node if it was barred until now.
+// endBar starts a quarantine of the given length at the time at if n.barred is set, and clears it.
 func (n *member) endBar(at, length time.Duration) {
 	if n.barred {
 		n.barred = false
@@ -244,7 +241,7 @@ func (n *member) quarantineOnFirstContact(p node.Peer, at, length time.Duration,
 // certain to exceed all lost counters only if the quarantine was already over.
 func (v *Voters) Quarantined(i int, began, now clock.Instant) *node.QuarantineError {
 	v.mu.Lock()
-	neverQuarantined := v.nodes[i].until <= 0 // since the Voters was created; the common case
+	neverQuarantined := v.nodes[i].until <= 0 // since v.born; the common case
 	v.mu.Unlock()
 	if neverQuarantined {
 		return nil
@@ -252,13 +249,12 @@ func (v *Voters) Quarantined(i int, began, now clock.Instant) *node.QuarantineEr
 	return v.quarantined(i, began.Lower(v.born), now.Lower(v.born))
 }
 
-// ExcusingQuarantine is like [Voters.Quarantined], but reports only quarantines that
-// every client observes: those caused by a restart that no proxy can hide, when
-// neither Rules.Durable nor Rules.Anonymous is set. A missing key on such a node
-// does not show that the lease is lost.
+// ExcusingQuarantine returns the quarantine that explains node i's denial in a round that started at
+// began, or nil. [Count] can then make the vote unknown, so that it does not end the lease.
 //
-// It also reports a failover, which all clients must detect with Rules.Strict, as
-// long as the other nodes can form a quorum and so save the lease.
+// Only quarantines that every client observes qualify. A restart does if no proxy can hide it, and
+// neither Rules.Durable nor Rules.Anonymous is set. A failover, which all clients must detect with
+// Rules.Strict, does as long as the other nodes can form a quorum and so save the lease.
 func (v *Voters) ExcusingQuarantine(i int, began, now clock.Instant) *node.QuarantineError {
 	v.mu.Lock()
 	restarted := v.nodes[i].cause == node.CauseRestart && !v.nodes[i].proxied
@@ -271,8 +267,7 @@ func (v *Voters) ExcusingQuarantine(i int, began, now clock.Instant) *node.Quara
 	return v.Quarantined(i, began, now)
 }
 
-// hasQuorumAt reports whether a majority is out of quarantine at the given time. e.mu
-// must be held.
+// hasQuorumAt reports whether a majority is out of quarantine at the given time. v.mu must be held.
 func (v *Voters) hasQuorumAt(at time.Duration) bool {
 	voters := 0
 	for i := range v.nodes {
@@ -283,6 +278,7 @@ func (v *Voters) hasQuorumAt(at time.Duration) bool {
 	return voters >= quorum.Majority(len(v.nodes))
 }
 
+// quarantined is Quarantined with the times given relative to v.born.
 func (v *Voters) quarantined(i int, began, at time.Duration) *node.QuarantineError {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -38,7 +38,7 @@ func TestQuarantineIsLongEnough(t *testing.T) {
 	}
 }
 
-// one returns an Voters with a single node.
+// one returns Voters with a single node.
 func one(r Rules) *Voters { return NewVoters([]string{"n"}, r, clock.Instant{}) }
 
 // master returns the Peer of a standalone master.
