@@ -6,11 +6,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// decide appends the client-side moves of attempt a. Once a quorum has granted,
-// the client takes the largest granted value as its fencing token. If a quorum
-// reported exactly that value, the attempt succeeds. Otherwise the client sends
-// stamps, which raise the nodes' counters to that value. The client may also
-// abandon the attempt or end its lease.
+// decide appends the client-side moves of attempt a. Once a quorum has granted, the client takes the
+// largest granted value as its fencing token. If a quorum reported exactly that value, the attempt
+// succeeds. Otherwise the client sends stamps. It may also abandon the attempt or end its lease.
 func (m *Model) decide(s *state, a int, list []move) []move {
 	at := &s.attempts[a]
 	if at.phase == holding {
@@ -39,10 +37,9 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 	return append(list, move{step{kind: givesUp, attempt: a}, to})
 }
 
-// afterReturn returns the phase that an attempt enters when it succeeds:
-// holding if m.TimingHolds is set, and ended otherwise. Without TimingHolds,
-// the model need not track whether a lease is still held: keys may expire at
-// any time, and the properties that are checked only compare fencing tokens.
+// afterReturn returns the phase that an attempt enters when it succeeds: holding if m.TimingHolds is
+// set, and ended otherwise. Without TimingHolds, the model need not track whether a lease is still
+// held: keys may expire at any time, and the checked properties only compare fencing tokens.
 func (m *Model) afterReturn() phase {
 	if m.TimingHolds {
 		return holding

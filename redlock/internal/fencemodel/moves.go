@@ -38,6 +38,7 @@ func (m *Model) moves(s *state, list []move) []move {
 	return list
 }
 
+// begin appends the move in which the idle attempt a sends its acquire request to all nodes.
 func (m *Model) begin(s *state, a int, list []move) []move {
 	to := *s
 	began := &to.attempts[a]
@@ -81,9 +82,9 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 		to.attempts[a].at[n].sends--
 		happened := step{kind: grants, attempt: a, node: n, fence: fence}
 		if asker.phase.collectsGrants() {
-			heard := to
-			heard.attempts[a].recordGrant(n, fence)
-			list = append(list, move{happened, heard})
+			received := to
+			received.attempts[a].recordGrant(n, fence)
+			list = append(list, move{happened, received})
 		}
 		if node != s.nodes[n] {
 			happened.replyLost = true

@@ -10,7 +10,7 @@ type Counter uint8
 // A Node is one node's state for one lock. The zero Node has no data. Its
 // methods are pure equivalents of the Lua scripts.
 type Node struct {
-	Owner   Token   // value of the lock key
+	Owner   Token   // value of the lock key; zero if the key does not exist
 	Counter Counter // value of the fence counter
 }
 

@@ -7,8 +7,7 @@ type Protocol struct {
 	Acquire func(n Node, t Token, proposal Counter) (Node, Counter)
 	// Stamp handles a stamp, like [Node.Stamp].
 	Stamp func(n Node, t Token, fence Counter) (Node, bool)
-	// Release handles a release. fence is 0 if the attempt chose no fencing
-	// token.
+	// Release handles a release. fence is 0 if the attempt chose no fencing token.
 	Release func(n Node, t Token, fence Counter) Node
 }
 

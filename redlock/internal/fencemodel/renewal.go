@@ -23,7 +23,7 @@ type Renewal struct {
 	Nodes      int  // number of nodes, at most 5
 	Extensions int  // number of extensions, at most 4
 	Overlap    int  // number of earlier extensions whose replies A still handles
-	Freed      bool // an operator takes the place of B
+	Freed      bool // an operator deletes A's key, and there is no client B
 }
 
 // RenewalRules are the parts of a [Renewal] that flawed variants replace.
@@ -33,8 +33,8 @@ type RenewalRules struct {
 	// Restore handles a restore on a node, like [Node.Acquire].
 	Restore func(n Node, t Token, fence Counter) (Node, Counter)
 
-	IgnoresPending bool // a node counts for the anchor although its restore was outstanding
-	DeletesOnce    bool // the operator finishes after one deletion on each node
+	IgnoresPending bool // a flaw: a node counts for the anchor although its restore was outstanding
+	DeletesOnce    bool // a flaw: the operator finishes after one deletion on each node
 }
 
 // ShippedRenewal returns the rules that redlock implements.
@@ -51,35 +51,35 @@ const (
 
 // A renewalState is a snapshot of a Renewal. Extensions are numbered from 1.
 type renewalState struct {
-	at             [maxNodes]site
-	latest, anchor uint8 // see protocol.Placement
-	won            uint8 // the latest extension that succeeded
-	overdue        uint8 // bit set of extensions that counted a key which has since expired
-	expired        bool  // A is no longer valid
-	bGaveUp        bool  // B has given up
-	freedAfter     uint8 // if the operator has finished, latest at that time plus one
+	at             [maxNodes]site // each node, and what the clients know about it
+	latest, anchor uint8          // numbers of A's latest extension and of its anchor; see protocol.Placement
+	won            uint8          // the latest extension that succeeded
+	overdue        uint8          // bit set of extensions that counted a key which has since expired
+	expired        bool           // A is no longer valid
+	bGaveUp        bool           // B has abandoned its attempt
+	freedAfter     uint8          // first extension that starts after the operator has finished; 0 until then
 }
 
 // A site is a node, together with what the clients know about it.
 type site struct {
 	Node
-	extended, anchored, restored, vanished uint8 // see protocol.NodeHistory
+	extended, anchored, restored, vanished uint8 // numbers of extensions, as in protocol.NodeHistory
 
-	executed  uint8 // the latest extension that the node has executed or skipped
-	found     [maxExtensions + 1]protocol.KeyStatus
-	unsettled uint8   // bit set of extensions that started while a restore was outstanding
-	restoring bool    // a restore is outstanding
-	confirmed bool    // see lane.Lane.HasConfirmed
-	relied    bool    // A's validity relies on the key
-	deleted   bool    // with DeletesOnce, the operator has been here
-	grantToB  Counter // the value that the node granted to B
+	executed  uint8                                 // the latest extension that the node has executed or skipped
+	found     [maxExtensions + 1]protocol.KeyStatus // the node's reply to each extension, by number
+	unsettled uint8                                 // bit set of extensions that started while a restore was outstanding
+	restoring bool                                  // a restore is outstanding
+	confirmed bool                                  // the node has confirmed A's key since its latest restore or restart
+	relied    bool                                  // A's validity relies on the key
+	deleted   bool                                  // with DeletesOnce, the operator has handled this node
+	grantToB  Counter                               // counter value that the node granted to B, or zero
 }
 
 // A renewalStep describes a move. text refers to the node as %[1]d and to the
 // extension as %[2]d.
 type renewalStep struct {
-	text            string
-	node, extension uint8
+	text            string // format of the description
+	node, extension uint8  // index of the node and number of the extension, for text
 }
 
 func (s renewalStep) String() string { return fmt.Sprintf(s.text+"%.0[3]s", s.node+1, s.extension, "") }
@@ -145,6 +145,7 @@ func (m *Renewal) canonical(s renewalState) renewalState {
 	return s
 }
 
+// sortKey returns all fields of at as bytes, by which canonical orders the nodes.
 func (at *site) sortKey() (key [14 + maxExtensions]byte) {
 	key = [...]byte{byte(at.Owner), byte(at.Counter), at.extended, at.anchored, at.restored, at.vanished, at.executed, at.unsettled, byte(at.grantToB), len(key) - 1: 0}
 	for i, set := range [...]bool{at.restoring, at.confirmed, at.relied, at.deleted} {

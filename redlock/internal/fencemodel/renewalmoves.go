@@ -28,6 +28,7 @@ func (m *Renewal) moves(s renewalState, yield yielder) {
 // oldest returns the oldest extension whose replies A still handles.
 func (m *Renewal) oldest(s *renewalState) uint8 { return uint8(max(1, int(s.latest)-m.Overlap)) }
 
+// beginExtension yields the move in which A starts an extension, and forgets any beyond m.Overlap.
 func (m *Renewal) beginExtension(s renewalState, yield yielder) {
 	if s.expired || int(s.latest) == m.Extensions {
 		return
@@ -219,7 +220,7 @@ func (m *Renewal) placement(s *renewalState) *protocol.Placement {
 	return p
 }
 
-// store makes p A's Placement.
+// store copies p into s as A's Placement. It is the inverse of Renewal.placement.
 func (s *renewalState) store(p *protocol.Placement) {
 	s.anchor = uint8(p.Anchor)
 	for n, known := range p.Nodes {

@@ -18,6 +18,7 @@ const (
 	headerBits  = phaseBits + 2*counterBits
 )
 
+// columnBits returns the number of bits that encode one node in a stateID.
 func (m *Model) columnBits() int {
 	return ownerBits + counterBits + m.Attempts*(sendsBits+counterBits)
 }
@@ -26,6 +27,7 @@ func (m *Model) idBits() int {
 	return lossesBits + m.Attempts*headerBits + m.Nodes*m.columnBits()
 }
 
+// push shifts k left by bits, and stores x in the low bits. pop undoes that, and returns x.
 func (k *stateID) push(x uint64, bits int) {
 	k.high = k.high<<bits | k.low>>(64-bits)
 	k.low = k.low<<bits | x
@@ -48,6 +50,7 @@ func (k stateID) hash() uint64 {
 	return h ^ h>>32
 }
 
+// header encodes the attempt's phase, fence and floor for a stateID.
 func (at *attempt) header() uint64 {
 	return uint64(at.phase)<<(2*counterBits) | uint64(at.fence)<<counterBits | uint64(at.floor)
 }

@@ -7,8 +7,8 @@ import (
 
 // A Trace is the sequence of steps in one execution.
 type Trace struct {
-	nodes int
-	first state
+	nodes int   // number of nodes in the model
+	first state // the initial state
 	steps []move
 }
 
@@ -53,10 +53,10 @@ func (m *Model) trace(way []stateID) Trace {
 // A step describes the event in a move.
 type step struct {
 	kind      stepKind
-	attempt   int
-	node      int
-	fence     Counter
-	replyLost bool // the client never receives the reply
+	attempt   int     // index of the attempt that the step concerns
+	node      int     // index of the node on which the step happens, if any
+	fence     Counter // the value that is granted, chosen, stamped or returned
+	replyLost bool    // the client never receives the reply
 }
 
 type stepKind uint8
@@ -105,4 +105,5 @@ func (s step) String() string {
 	panic("fencemodel: unknown step kind")
 }
 
+// name returns the letter that stands for t in a trace, or "-" for no owner.
 func name(t Token) string { return "-ABC"[t : t+1] }

@@ -2,13 +2,12 @@ package fencemodel
 
 import "slices"
 
-// visited is the set of discovered states, in discovery order and with the
-// predecessor of each. It also serves as the search queue and yields shortest
-// paths.
+// visited is the set of discovered states, in discovery order and with the predecessor of each. It
+// also serves as the search queue and yields shortest paths.
 type visited struct {
-	ids   []stateID
-	from  []int32 // index of each state's predecessor, or none
-	slots []int32 // hash table of indexes into ids, plus 1; 0 marks an empty slot
+	ids   []stateID // the states, in discovery order
+	from  []int32   // index of each state's predecessor, or none
+	slots []int32   // hash table of indexes into ids, plus 1; 0 marks an empty slot
 }
 
 const none = -1
