@@ -19,6 +19,7 @@ func Admin(t testing.TB, addr string) *redis.Client {
 	return newClient(t, &redis.Options{Addr: addr, ReadTimeout: HangTimeout})
 }
 
+// newClient returns a go-redis client with one connection. It is closed when the test ends.
 func newClient(t testing.TB, o *redis.Options) *redis.Client {
 	o.PoolSize, o.PipelinePoolSize, o.DisableIdentity = 1, -1, true
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}

@@ -1,6 +1,7 @@
-// Package batchtest helps tests build a batch (a batch of operations), send
-// it to one node and format the replies. It also holds the server fixtures that
-// the tests of packages redlock and redisnode share.
+// Package batchtest helps tests build a batch of operations, send it to one node and format the
+// replies (this file). It also holds the fixtures that the tests of packages redlock and redisnode
+// share: fake servers in memory (fake.go), and admin clients that inspect and configure real ones
+// (admin.go). It starts no goroutines of its own, and only an [Issuer] has a mutex.
 package batchtest
 
 import (
@@ -13,8 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Connect returns a connection to n that is closed when the test ends. It fails
-// the test on error.
+// Connect returns a connection to n that is closed when the test ends. It fails the test on error.
 func Connect(t testing.TB, n node.Node, limit time.Duration) node.Conn {
 	t.Helper()
 	c, err := n.Connect(context.Background(), limit)
@@ -66,9 +66,8 @@ func Release(key string, token node.Token) node.Op {
 	return node.Op{Kind: node.OpRelease, Key: key, Token: token}
 }
 
-// FormatReplies formats a batch's replies, separated by spaces. Each is a vote
-// followed by any error or holder in parentheses, as in "granted
-// denied(other)".
+// FormatReplies formats a batch's replies, separated by spaces. Each is a vote followed by any error
+// or holder in parentheses, as in "granted denied(other)".
 func FormatReplies(batch []*node.Op) string {
 	var words []string
 	for _, op := range batch {

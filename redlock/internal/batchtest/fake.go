@@ -64,11 +64,10 @@ func TokenOn(s *respfake.Server, key string) (token node.Token) {
 	return token
 }
 
-// FakeKinds lists fake server configurations that differ in how commands or
-// replies are encoded.
+// FakeKinds lists fake server configurations that differ in how commands or replies are encoded.
 var FakeKinds = map[string]struct {
 	Server   respfake.Options
-	Protocol int
+	Protocol int // RESP version for redis.Options.Protocol
 }{
 	"Redis 7":                {},
 	"Redis 7, RESP3":         {Protocol: 3},

@@ -6,14 +6,13 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 )
 
-// An Issuer is an auth.StreamingCredentialsProvider whose credentials a test
-// can rotate.
+// An Issuer is an auth.StreamingCredentialsProvider whose credentials a test can rotate.
 type Issuer struct {
-	Current auth.Credentials // after the first use, change it only with Issue
+	Current auth.Credentials // what Subscribe returns; after the first use, change it only with Issue
 	Err     error            // if not nil, Subscribe returns it
 
-	mu        sync.Mutex // guards Current and listeners
-	listeners map[auth.CredentialsListener]bool
+	mu        sync.Mutex                        // guards Current and listeners
+	listeners map[auth.CredentialsListener]bool // the current subscriptions
 }
 
 // Subscribe implements auth.StreamingCredentialsProvider.

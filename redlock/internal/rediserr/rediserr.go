@@ -1,5 +1,6 @@
-// Package rediserr classifies the error replies of all supported Redis and Valkey
-// versions, and suggests fixes. It does not depend on the command that was sent.
+// Package rediserr classifies the error replies of all supported Redis and Valkey versions, whatever
+// the command. remedy.go suggests a remedy for them and for network and TLS errors: a fix that the
+// user can apply. The package has no goroutines or mutexes. Start with [Of].
 package rediserr
 
 import (
@@ -18,8 +19,7 @@ func (e Error) Error() string { return string(e) }
 // RedisError implements redis.Error.
 func (Error) RedisError() {}
 
-// errorReply is equivalent to redis.Error. It matches Error and the error replies
-// of go-redis.
+// errorReply is equivalent to redis.Error. It matches Error and the error replies of go-redis.
 type errorReply interface {
 	error
 	RedisError()
@@ -71,6 +71,5 @@ func Of(err error) Kind {
 // RejectsCommand reports whether err means that the command is denied or unknown.
 func RejectsCommand(err error) bool { return Of(err) == Command || Of(err) == Unknown }
 
-// ErrNoTLS reports that a server accepted the connection but did not complete
-// the TLS handshake.
+// ErrNoTLS means that a server accepted the connection but did not complete the TLS handshake.
 var ErrNoTLS = errors.New("no reply to the TLS handshake")

@@ -15,9 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/tlserr"
 )
 
-// remedies maps prefixes of error replies to suggested fixes. The first match
-// wins.
-var remedies = []struct{ says, remedy string }{
+// remedies maps prefixes of error replies to suggested fixes. The first match wins.
+var remedies = []struct{ prefix, remedy string }{
 	{"NOAUTH", "configure the node's password, as in redis://user:password@host:port or Options.Password"},
 	{"WRONGPASS", "correct the client's username or password; ACL LIST shows the node's users"},
 	{"ERR invalid password", "correct the client's password"},
@@ -47,8 +46,8 @@ var remedies = []struct{ says, remedy string }{
 const slotMoving = "wait until the slot has moved; if the move was interrupted, delete the marker key on the old master, " +
 	"and then run redis-cli --cluster fix"
 
-// managedRemedies replaces the remedies that need CONFIG or the server's machine.
-var managedRemedies = []struct{ says, remedy string }{
+// managedRemedies replaces the remedies that need CONFIG or access to the server's machine.
+var managedRemedies = []struct{ prefix, remedy string }{
 	{"OOM", "give the node more memory, or delete keys"},
 	{"MISCONF", "check the node's persistence and disk space, or ask its provider to"},
 	{"NOREPLICAS", "restore the node's replicas; if it never fails over, set min-replicas-to-write to 0"},
@@ -58,7 +57,7 @@ var managedRemedies = []struct{ says, remedy string }{
 // not be able to reconfigure directly.
 func ManagedRemedy(reply Error) string {
 	for _, r := range managedRemedies {
-		if strings.HasPrefix(reason.Of(reply.Error()), r.says) {
+		if strings.HasPrefix(reason.Of(reply.Error()), r.prefix) {
 			return r.remedy
 		}
 	}
@@ -68,8 +67,8 @@ func ManagedRemedy(reply Error) string {
 // BusyPasses is the suggested fix for a BUSY reply.
 const BusyPasses = "wait for the script to finish, or stop it with SCRIPT KILL or FUNCTION KILL"
 
-// A SentinelMasterError comes from the master of a Sentinel group, not from a sentinel.
-// Their passwords are configured separately.
+// A SentinelMasterError wraps an error from the master of a Sentinel group, as opposed to a
+// sentinel. Remedy tells them apart, because their passwords are configured separately.
 type SentinelMasterError struct{ Err error }
 
 func (e SentinelMasterError) Error() string { return e.Err.Error() }
@@ -88,7 +87,7 @@ func Remedy(err error) string {
 			return "configure the master's password, in the client's Password or a Sentinel URL's option password"
 		}
 		for _, r := range remedies {
-			if strings.HasPrefix(text, r.says) {
+			if strings.HasPrefix(text, r.prefix) {
 				return r.remedy
 			}
 		}
@@ -159,10 +158,10 @@ func commandNames(commands []string) string {
 	return strings.ToUpper(strings.ReplaceAll(strings.Join(commands, ", "), "|", " "))
 }
 
-// OrBestEffort follows advice that demands Config.Strict or Config.AllowUnidentified, or
-// a change that a server needs to be used with them.
+// OrBestEffort is a suffix that offers Config.BestEffort as an alternative. It follows advice to set
+// Config.Strict or Config.AllowUnidentified, or to change a server so that they accept it.
 const OrBestEffort = "; or, if a rare second holder does no harm, set Config.BestEffort (-best-effort) instead"
 
-// SeeMoving follows advice that leads to a new server. Clients that are split between two
-// servers do not exclude each other.
+// SeeMoving is a suffix that links to the manual. It follows advice to use a new server, because
+// clients that are split between two servers do not exclude each other.
 const SeeMoving = " (to move safely, see https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#moving-to-a-new-server)"

@@ -1,5 +1,5 @@
-// Package redisfacts holds what both sides of an audit must know about Redis: redisnode,
-// which gathers a node's facts, and audit, which judges them.
+// Package redisfacts holds the constants and pure functions that both sides of an audit share:
+// redisnode, which gathers a node's [node.Facts], and audit, which judges them.
 package redisfacts
 
 import (
@@ -9,19 +9,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// ReplicaCheckDelay is how long a master may take to notice that its replicas lag, and
-// so how much longer than its setting it may accept writes. They report, and it checks,
-// once a second.
+// ReplicaCheckDelay is how much longer than min-replicas-max-lag a master may accept writes after
+// its replicas fall silent. They report once a second, and it checks once a second.
 const ReplicaCheckDelay = 2 * time.Second
 
-// AbsentReplicas is the entry of [node.Facts.Unreported] for replicas that INFO does not count.
+// AbsentReplicas in [node.Facts.Unreported] means that the node may have disconnected replicas.
 const AbsentReplicas = "disconnected_slaves"
 
-// OtherShards is the entry of [node.Facts.Unreported] for shards that Codis' INFO omits.
+// OtherShards in [node.Facts.Unreported] means that INFO describes only one shard, as with Codis.
 const OtherShards = "other_shards"
 
-// StopsInMinority reports whether cluster-node-timeout stops the node once it is cut off.
-// The only master of a cluster is its own majority.
+// StopsInMinority reports whether the node stops accepting writes after cluster-node-timeout if it
+// is cut off. The only master of a cluster does not, because it is its own majority.
 func StopsInMinority(f *node.Facts) bool { return f.Cluster && f.ClusterShards != 1 }
 
 // MissingCommands returns the commands that the lock needs and the node rejects.
