@@ -64,8 +64,9 @@ const (
 	// Refused means that enough voters denied the request to rule out a quorum,
 	// regardless of the other votes.
 	Refused
-	// Short means that there is no quorum because too few voters gave a
-	// definite reply. The denials alone would not have ruled out a quorum.
+	// Short means that the grants fell short of a quorum because too few voters gave a definite
+	// reply, as in an outage. Unlike with Refused, the denials alone would not have ruled out a
+	// quorum.
 	Short
 )
 

@@ -3,13 +3,11 @@ package node
 // Facts holds the properties of a node that an audit queries or measures.
 // Fields that the node does not report have their zero value.
 type Facts struct {
-	// Server is the product name that the server reports, such as "redis" or
-	// "valkey".
+	// Server is the product name that the server reports, such as "redis" or "valkey".
 	Server string `json:"server,omitempty"`
 	// Version is the version of the server product.
 	Version string `json:"version,omitempty"`
-	// RedisVersion is the Redis version that the server claims compatibility
-	// with.
+	// RedisVersion is the Redis version that the server claims compatibility with.
 	RedisVersion string `json:"redis_version,omitempty"`
 
 	// RunID identifies the server process. It changes with each restart.
@@ -22,8 +20,7 @@ type Facts struct {
 	Role string `json:"role,omitempty"`
 	// Cluster reports whether the node runs in cluster mode.
 	Cluster bool `json:"cluster,omitempty"`
-	// ClusterNodes is the number of cluster members that the node knows,
-	// including itself.
+	// ClusterNodes is the number of cluster members that the node knows, including itself.
 	ClusterNodes int `json:"cluster_nodes,omitempty"`
 	// Discovery is "sentinel" or "cluster" if the client finds the master that way.
 	Discovery string `json:"discovery,omitempty"`
@@ -39,11 +36,11 @@ type Facts struct {
 	// Loading reports that the node is loading its data set and rejects most
 	// commands. Only its product, version and uptime are known then.
 	Loading bool `json:"loading,omitempty"`
-	// Unreported lists the fields that are missing from the node's reply to INFO,
-	// among uptime_in_seconds, connected_slaves and maxmemory. For these, zero is
-	// a meaningful value too. With Config.Strict, it also lists disconnected_slaves if
-	// the master of a cluster's only shard may have replicas, but none is connected.
-	// Without Config.BestEffort, it lists other_shards behind Codis.
+	// Unreported names what the node did not report, where zero would be a meaningful value too:
+	//   - uptime_in_seconds, connected_slaves and maxmemory, if they are missing from INFO
+	//   - disconnected_slaves, with Config.Strict, if the master of a cluster's only shard may have
+	//     replicas, but none is connected
+	//   - other_shards, without Config.BestEffort, if the node is behind Codis
 	Unreported []string `json:"unreported,omitempty"`
 
 	// MaxMemory is the node's memory limit in bytes, or zero for no limit.
@@ -66,8 +63,7 @@ type Facts struct {
 	// Unknown lists the commands in Refused that the node does not recognize
 	// for any user.
 	Unknown []string `json:"unknown,omitempty"`
-	// RefusedKey is the node's error message if it denies access to the test
-	// key.
+	// RefusedKey is the node's error message if it denies access to the audit's test key.
 	RefusedKey string `json:"refused_key,omitempty"`
 	// RefusedWrites is the node's error message if it currently rejects writes.
 	RefusedWrites string `json:"refused_writes,omitempty"`
@@ -82,15 +78,14 @@ type Facts struct {
 	// notification channels or to the flag key of Config.Fair. They are tested only
 	// with that setting, and the channels only if PUBLISH or SUBSCRIBE is allowed.
 	RefusedChannel bool `json:"refused_channel,omitempty"`
-	RefusedFlag    bool `json:"refused_flag,omitempty"`
+	RefusedFlag    bool `json:"refused_flag,omitempty"` // the key that shows whether any lock has waiters is denied
 
-	// ClusterShards is the number of masters that serve slots in the node's cluster.
+	// ClusterShards is the number of masters that serve hash slots in the node's cluster.
 	ClusterShards int `json:"cluster_shards,omitempty"`
-	// Slot and Master are the hash slot of a node from redlock.FromShards, and the
-	// address of the server that has it.
+	// Slot is the hash slot of a node from redlock.FromShards, and zero for other nodes.
 	Slot   int    `json:"slot,omitempty"`
-	Master string `json:"master,omitempty"`
-	// FullCoverage is that server's setting cluster-require-full-coverage: "yes" or "no".
+	Master string `json:"master,omitempty"` // address of the server that has Slot
+	// FullCoverage is the setting cluster-require-full-coverage on Master: "yes" or "no".
 	FullCoverage string `json:"full_coverage,omitempty"`
 }
 
@@ -108,11 +103,9 @@ type Persistence struct {
 	Save string `json:"save,omitempty"`
 	// LastSave is the status of the last snapshot: "ok" or "err".
 	LastSave string `json:"last_save,omitempty"`
-	// LastAppend is the status of the last write to the append-only file: "ok"
-	// or "err".
+	// LastAppend is the status of the last write to the append-only file: "ok" or "err".
 	LastAppend string `json:"last_append,omitempty"`
-	// LastRewrite is the status of the last rewrite of the append-only file:
-	// "ok" or "err".
+	// LastRewrite is the status of the last rewrite of the append-only file: "ok" or "err".
 	LastRewrite string `json:"last_rewrite,omitempty"`
 }
 

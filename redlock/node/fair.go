@@ -10,20 +10,20 @@ import (
 
 // FairNode is an optional interface of a [Node]. Config.Fair requires it.
 //
-// Such a node keeps a queue of at most [MaxWaiters] waiters for each key, sorted by
-// ticket and ID. The queue only decides who tries next; it never grants a lock.
+// Such a node keeps a fair queue for each key, with one entry for each of at most [MaxWaiters]
+// waiters, sorted by ticket and ID. The queue only decides who tries next; it never grants a lock.
 //
-// To advance a queue, the node notifies the first waiter, or all readers at the
-// front, unless the key is held in a mode that excludes them. It cuts their entries'
-// lifetime to [TurnTime], and stores [Reserved] in a free key for that long. It drops
-// a waiter that listens but whose channel has no subscriber. Each waiter is notified
-// of its turn at most once between two of its attempts. If the turn goes to a waiter that
-// neither listens nor has a subscriber, the node cuts the lifetime of all entries that do
-// not listen, so that dead ones expire together, and wakes the first waiter that listens.
+// To advance a queue, the node notifies the first waiter, or all readers at the front, unless the
+// key is held in a mode that excludes them. It cuts their entries' lifetime to [TurnTime], and
+// stores [Reserved] in a free key for that long. Each waiter is notified at most once between two of
+// its attempts. The node drops a waiter that has [Waiter.Listens] set but whose channel has no
+// subscriber. If the waiter to notify has neither Listens nor a subscriber, it may be dead. The node
+// then cuts the lifetime of all entries without Listens, so that dead ones expire together, and
+// wakes the first waiter with Listens.
 //
-// An acquire that finds waiters ahead first drops those that listen but have no
-// subscriber, up to the first that has one, even if the key is held or reserved. It also
-// stops at one that was refreshed within TurnTime and has not been notified since.
+// An acquire that finds waiters ahead first drops those that have Listens but no subscriber, even if
+// the key is held or reserved. It stops at the first that has a subscriber, or that was refreshed
+// within TurnTime and has not been notified since.
 type FairNode interface {
 	// CanQueue reports whether the node's connections implement [FairConn], and
 	// support the fields Fair, Shared, Restore and Waiter of [Op].
@@ -55,8 +55,8 @@ const (
 
 // Values of [Reply.Holder] that are not the token of a lease.
 const (
-	// Reserved means that a waiter goes first. Only OpAcquire and OpInspect report
-	// it; other operations treat a reserved key as missing.
+	// Reserved means that the key is free, but kept for a notified waiter of its fair queue. Only
+	// OpAcquire and OpInspect report it; other operations treat a reserved key as missing.
 	Reserved Token = "00000000-0000-0000-0000-000000000000 reserved"
 	// Readers means that shared leases hold the key. A shared OpExtend or OpRelease
 	// treats a key with only other readers as missing.
@@ -67,40 +67,40 @@ const (
 // the key has [MaxReaders] readers.
 var ErrTooManyReaders = errors.New("redlock: too many readers (the limit is 256 per key)")
 
-// A Waiter is a call that waits in a key's queue.
+// A Waiter is a call that waits in a key's fair queue.
 type Waiter struct {
 	// ID is the channel on which the waiter is notified, a period, and a number.
 	ID string
 	// Name is the waiter's Config.Name.
 	Name string
-	// Ticket determines the position in the queue. Unless Fixed is set, the node
-	// raises a new waiter's ticket above all others, and keeps a known waiter's.
+	// Ticket is the sort key that determines the waiter's position in the fair queue. Unless Fixed
+	// is set, the node raises a new waiter's ticket above all others, and keeps a known waiter's.
 	Ticket int64
-	Fixed  bool
-	// Listens reports that the waiter's client has subscribed on this node.
+	Fixed  bool // the node must store Ticket as it is
+	// Listens reports that the waiter's client has subscribed to its notifications on this node.
 	Listens bool
 }
 
 // A Listing describes the readers and waiters of a key on one node.
 type Listing struct {
-	Readers []ListedReader
+	Readers []ListedReader // the shared leases that hold the key
 	Waiters []ListedWaiter // in queue order; reported only if Op.Fair is set
 }
 
 // A ListedReader is a shared lease in a [Listing].
 type ListedReader struct {
-	Token     Token
-	Remaining time.Duration
+	Token     Token         // the reader's lock token
+	Remaining time.Duration // time until the reader's entry expires
 }
 
-// A ListedWaiter is an entry of a queue in a [Listing].
+// A ListedWaiter is an entry of a fair queue in a [Listing].
 type ListedWaiter struct {
-	ID, Name string
-	Shared   bool // it waits for a shared lease
+	ID, Name string // as in Waiter
+	Shared   bool   // it waits for a shared lease
 }
 
-// QueueKey returns the name of the key that stores key's queue. The name starts with
-// key and hashes to the same cluster slot.
+// QueueKey returns the name of the key that stores key's fair queue. The name starts with key and is
+// in the same hash slot.
 func QueueKey(key string) string {
 	return keyname.Queue(key)
 }

@@ -29,8 +29,9 @@ type MarkerConn interface {
 	// only reads. It is never called after Send or SendAndProbe.
 	SwapMarker(ctx context.Context, key, old string, next Marker) (Marker, error)
 
-	// SendAndProbe is like Send, and then returns key's TTL as in [Marker]. The
-	// node must read the TTL after it has executed every operation of the batch.
-	// If it does not report the TTL, SendAndProbe returns an error.
+	// SendAndProbe is like Send, and then reads the TTL of the marker key, in milliseconds as in
+	// [Marker]. The TTL shows the Locker whether the node lost data before it ran the batch, so the
+	// node must read it after it has executed every operation. If the node does not report the TTL,
+	// SendAndProbe returns an error.
 	SendAndProbe(ctx context.Context, batch []*Op, key string) (ttl int64, err error)
 }

@@ -1,10 +1,9 @@
 // Package node defines the interface between a redlock.Locker and the servers
 // that grant its locks.
 //
-// To use a custom kind of server, implement [Node] and [Conn] and pass the
-// nodes to redlock.New. A node only executes operations in order and reports
-// its own results. The Locker handles quorums, lease validity and everything
-// else that involves more than one node.
+// To use a custom kind of server, implement [Node] and [Conn] and pass the nodes to redlock.New. A
+// node only executes batches of operations in order and reports its own results. The Locker handles
+// quorums, lease validity and everything else that involves more than one node.
 package node
 
 import (
@@ -48,8 +47,8 @@ type Conn interface {
 	// Peer returns the identity of the connected server.
 	Peer() Peer
 
-	// Gather is called before a batch for Send is assembled. It may yield
-	// briefly, so that other goroutines can add their operations to the batch.
+	// Gather lets more operations accumulate for the next batch. The Locker calls it before it
+	// assembles a batch for Send. It may yield briefly, as with runtime.Gosched, or do nothing.
 	Gather()
 
 	// Send executes a batch of operations in order and sets the Reply of each.
@@ -90,8 +89,9 @@ type Peer struct {
 	// is empty, the server did not identify itself. If it is "0", it does not
 	// distinguish the server from others.
 	RunID string
-	// Untold is the server's error message, if any, from refusing to identify
-	// itself.
+	// Untold is the error message with which the server rejected a query for its identity, such as
+	// INFO or CLUSTER INFO. It is empty if there was none, and explains a missing RunID or cluster
+	// size.
 	Untold string
 	// Uptime is how long the server has been running, in whole seconds by its
 	// wall clock. It may be off by a second in either direction. A clock step
@@ -103,11 +103,9 @@ type Peer struct {
 	ReplicationID string
 	// Replica reports whether the server is a replica.
 	Replica bool
-	// Volatile is true if the server reports that its append-only file is
-	// disabled.
+	// Volatile reports that the server's append-only file is known to be disabled.
 	Volatile bool
-	// RoundTrip is the shortest round-trip time measured so far, or zero if
-	// unknown.
+	// RoundTrip is the shortest round-trip time measured so far, or zero if unknown.
 	RoundTrip time.Duration
 	// ClusterNodes is the size of the server's cluster, including itself. It is
 	// 0 if cluster mode is off, and -1 if the server did not report the size.
@@ -120,8 +118,7 @@ type Peer struct {
 	Eviction string
 	// Time is a reading of the server's wall clock, or zero if unknown.
 	Time time.Time
-	// Failover reports that the node follows a master that Sentinel or a cluster
-	// may replace.
+	// Failover reports that the server is a master that Sentinel or a cluster may replace.
 	Failover bool
 	// Proxied reports that the server does not describe a process, as is the case
 	// behind a provider's proxy. RunID and Uptime may then outlast a restart or a
@@ -146,8 +143,9 @@ const (
 	// one second ahead of the node's clock, and always by at least one. A key
 	// that already holds Token counts as granted, and its counter is unchanged.
 	OpAcquire OpKind = iota
-	// OpStamp sets the fence counter to Fence, if Key holds Token and the
-	// counter is not already higher.
+	// OpStamp stores the fencing token that the Locker has chosen for a lease. It sets the fence
+	// counter to Fence, if Key holds Token and the counter is not already higher. The Locker sends
+	// it if too few nodes returned that value from OpAcquire, and after it restores a key.
 	OpStamp
 	// OpExtend raises Key's remaining time to TTL, if Key holds Token. It never
 	// creates a key or shortens its TTL. It also resets the TTL of the fence
@@ -193,15 +191,15 @@ func (k OpKind) String() string {
 type Op struct {
 	Kind OpKind // action to perform
 
-	// Fair makes OpRelease advance Key's queue, and OpInspect list it.
+	// Fair makes OpRelease advance Key's fair queue, and OpInspect list it. See [FairNode].
 	Fair bool
 	// Shared makes OpAcquire, OpExtend and OpRelease act on Token's entry in a list
 	// of readers in Key. Each entry has its own TTL, which nothing may shorten.
 	// OpAcquire adds one only if Key is missing, reserved or such a list, and no
 	// writer is ahead in the queue.
 	Shared bool
-	// Restore marks an OpAcquire for a lease that is already held. It ignores the
-	// queue and deletes a reservation.
+	// Restore marks an OpAcquire that sets the key again for a lease that is already held. It
+	// ignores the fair queue and deletes a reservation (see [Reserved]).
 	Restore bool
 
 	Key   string        // key on the node, including any prefix
@@ -220,10 +218,9 @@ type Op struct {
 
 	Previous Token // the token that OpSwap replaces
 
-	// Waiter, if not nil, makes OpAcquire first insert or refresh the waiter's entry
-	// in the queue. If no waiter goes first, the node deletes a reservation;
-	// otherwise it advances the queue. An OpRelease with a Waiter only removes the
-	// entry and advances the queue.
+	// Waiter, if not nil, makes OpAcquire first insert or refresh the waiter's entry in the fair
+	// queue. If no waiter goes first, the node deletes a reservation; otherwise it advances the
+	// queue. An OpRelease with a Waiter only removes the entry and advances the queue.
 	Waiter *Waiter
 }
 
@@ -233,10 +230,10 @@ type Reply struct {
 	// the key exists. It is Denied if the node definitely did not apply it. In
 	// all other cases it is Unknown, and Err is set.
 	Vote quorum.Vote
-	// Nothing reports that the operation certainly had no effect although Vote
-	// is Unknown, because the node rejected it with an error.
+	// Nothing reports that the operation certainly changed nothing although Vote is Unknown, as when
+	// the node rejected it with an error. The Locker then need not undo it. False is always safe.
 	Nothing bool
-	// Ahead is the number of waiters that must go first, if Ticket is set.
+	// Ahead is the number of waiters that must go first in the fair queue, if Ticket is set.
 	Ahead int32
 	// Holder is the value that the node found in the key, if reported. When
 	// Vote is Denied, an empty Holder means that the key does not exist
@@ -245,15 +242,14 @@ type Reply struct {
 	// Fence is the value of the fence counter after a granted OpAcquire with a
 	// Counter. It is zero if the acquire was not granted.
 	Fence fence.Token
-	// Remaining is the key's remaining TTL for OpInspect, or zero if it has no
-	// TTL.
+	// Remaining is the key's remaining TTL for OpInspect, or zero if it has no TTL.
 	Remaining time.Duration
 	// Err is the reason for an Unknown vote. If Vote is Denied, a non-nil Err
 	// means that the key holds data that is not a lock, or is [ErrTooManyReaders].
 	Err error
 
-	// Ticket is the waiter's ticket after an OpAcquire with a Waiter, or zero if the
-	// queue failed.
+	// Ticket is the waiter's sort key in the fair queue after an OpAcquire with a Waiter, or zero if
+	// the node failed to update the queue.
 	Ticket int64
 	// Listing is set by OpInspect if the key has readers or waiters.
 	Listing *Listing
