@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// riskSeverity returns the severity of a finding that a lock could get two holders.
-// Config.BestEffort accepts that.
+// riskSeverity returns the severity of a finding that a lock could get two holders: Note with
+// Config.BestEffort, which accepts that risk, and Warning otherwise.
 func (r Rules) riskSeverity() Severity {
 	if r.BestEffort {
 		return Note

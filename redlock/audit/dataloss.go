@@ -108,8 +108,8 @@ func isIrreplaceable(f *node.Facts) bool {
 	return alone && f.Replicas == 0 && !unknown
 }
 
-// isolationSetting returns the setting that limits how long a master accepts writes in
-// a partition.
+// isolationSetting returns the name of the setting that limits how long a master accepts writes in a
+// partition. timesOut is the result of redisfacts.StopsInMinority.
 func isolationSetting(timesOut bool) string {
 	if timesOut {
 		return "cluster-node-timeout"

@@ -18,12 +18,13 @@ import (
 
 // An exclusion is the reason why a node cannot vote, with a suggested fix.
 type exclusion struct {
-	why, fix    string        // fix is empty if none is known
-	quarantine  time.Duration // remaining quarantine; 0 for other reasons
-	cause       node.QuarantineCause
-	needsMarker bool // the quarantine has not started yet
+	why, fix    string               // the reason, and the advice; fix is empty if none is known
+	quarantine  time.Duration        // remaining quarantine; 0 for other reasons
+	cause       node.QuarantineCause // cause of the quarantine, if any
+	needsMarker bool                 // the node has no valid marker, so its quarantine has not started yet
 }
 
+// text returns the reason followed by the fix, as the text of a Finding.
 func (b *exclusion) text() string {
 	if b.fix == "" || strings.Contains(b.why, b.fix) {
 		return b.why
@@ -31,7 +32,8 @@ func (b *exclusion) text() string {
 	return b.why + ": " + b.fix
 }
 
-// judgedAt is the time at which all answers are judged.
+// judgedAt is the arbitrary instant, always zero, that stands for the present when answers are
+// judged.
 var judgedAt clock.Instant
 
 // admitAll applies the voting rules to the reported facts and returns, for each
@@ -89,9 +91,9 @@ func (a Answer) peer() node.Peer {
 	return p
 }
 
-// findExclusion returns the reason why a node cannot vote, or nil. elected is
-// the node's result from admitAll. Reasons that time does not remove come first, so
-// that nobody waits for the end of a quarantine in vain.
+// findExclusion returns the reason why a node cannot vote, or nil. admitErr is the node's result
+// from admitAll. It prefers a lasting reason to a temporary one, so that nobody waits for the end of
+// a quarantine after which the node still cannot vote.
 func (r Rules) findExclusion(a Answer, admitErr error) *exclusion {
 	f := a.Facts
 	if f == nil {
@@ -117,8 +119,7 @@ func (r Rules) findExclusion(a Answer, admitErr error) *exclusion {
 	return cmp.Or(r.failureExclusion(a), r.temporaryExclusion(a, admitErr))
 }
 
-// failureExclusion returns the exclusion for a node on which every acquire fails, or
-// nil.
+// failureExclusion returns the exclusion for a node on which every acquire fails, or nil.
 func (r Rules) failureExclusion(a Answer) *exclusion {
 	f := a.Facts
 	switch missing := redisfacts.MissingCommands(f, r.Fenced); {
@@ -144,8 +145,8 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 	return a.fencingExclusion()
 }
 
-// temporaryExclusion returns the exclusion for a node that is going to vote, or nil
-// if it already does.
+// temporaryExclusion returns the exclusion for a node that cannot vote for now, as when it is
+// quarantined or disconnected, or nil. admitErr is the node's result from admitAll.
 func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	var quarantined *node.QuarantineError
 	if errors.As(a.Standing, &quarantined) {
@@ -166,7 +167,7 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	if a.Hung {
 		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
 	}
-	if a.Standing != nil { // disconnected, or ineligible when last connected
+	if a.Standing != nil { // disconnected, or barred when last connected
 		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
 	}
 	if errors.As(admitErr, &quarantined) {
@@ -175,8 +176,8 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	return nil
 }
 
-// explainQuarantine is like quarantineExclusion, but has other advice for a node that
-// does not report its uptime.
+// explainQuarantine returns the exclusion for a quarantined node. It is like quarantineExclusion,
+// but without Config.Strict it gives other advice if the node does not report its uptime.
 func (r Rules) explainQuarantine(a Answer, quarantined *node.QuarantineError) *exclusion {
 	b := quarantineExclusion(quarantined)
 	if p := a.peer(); p.UptimeUnknown && !r.Strict {
@@ -219,6 +220,7 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 	}
 }
 
+// quarantineExclusion returns the exclusion for the quarantine q, with the advice to wait.
 func quarantineExclusion(q *node.QuarantineError) *exclusion {
 	plain := *q
 	plain.Advice = ""

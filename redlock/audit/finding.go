@@ -82,6 +82,7 @@ func (r Rules) neededToVote(command string) bool {
 	return false
 }
 
+// checkPermissions adds findings for denied commands and keys that do not keep the node from voting.
 func (r Rules) checkPermissions(a Answer, add addFunc) {
 	f := a.Facts
 	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
@@ -90,7 +91,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 	if f.RefusedKey != "" && !r.Prefixed {
 		add(Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
 	}
-	for _, o := range []struct{ command, without string }{
+	for _, o := range []struct{ command, consequence string }{
 		{"client|id", "dropped connections cause extra cleanup traffic"},
 		{"client|kill", "dropped connections cause extra cleanup traffic"},
 		{"cluster|nodes", "the audit cannot see a disconnected replica, whose takeover could give a lock two holders"},
@@ -101,9 +102,9 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 		case !slices.Contains(f.Refused, o.command), o.command == "time" && r.Fenced:
 			continue
 		case o.command == "time" && r.Strict && a.Peer != nil && a.Peer.Time.IsZero():
-			severity, o.without = Warning, "Config.Strict misses a jump of its clock before a client's first contact"
+			severity, o.consequence = Warning, "Config.Strict misses a jump of its clock before a client's first contact"
 		}
-		add(severity, "does not allow this user to run %s, so %s: %s", o.command, o.without, a.permissionFix(o.command))
+		add(severity, "does not allow this user to run %s, so %s: %s", o.command, o.consequence, a.permissionFix(o.command))
 	}
 }
 
@@ -114,9 +115,8 @@ func (r Rules) checkClusterSize(a Answer, add addFunc) {
 	}
 }
 
-// durability returns "yes", "no" or "unknown" for whether a node keeps every
-// granted key across a restart. Unless the result is "yes", why gives the
-// reason.
+// durability returns "yes", "no" or "unknown" for whether a node keeps every granted key across a
+// restart. Unless the result is "yes", why gives the reason.
 func durability(p node.Persistence) (durable, why string) {
 	switch {
 	case p.AppendOnly == "no":
@@ -131,6 +131,7 @@ func durability(p node.Persistence) (durable, why string) {
 	return "yes", ""
 }
 
+// checkPersistence adds findings about whether a restart loses locks, and about failed disk writes.
 func (r Rules) checkPersistence(a Answer, add addFunc) {
 	p := a.Facts.Persistence
 	durable, why := durability(p)
@@ -148,17 +149,16 @@ func (r Rules) checkPersistence(a Answer, add addFunc) {
 	case !r.Durable && durable == "no":
 		add(Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: locking pauses unless other nodes form a quorum", why, r.Quarantine())
 	}
-	for _, step := range []struct{ what, went string }{
+	for _, step := range []struct{ what, status string }{
 		{"snapshot", p.LastSave}, {"write to its append-only file", p.LastAppend}, {"rewrite of its append-only file", p.LastRewrite},
 	} {
-		if step.went == "err" {
+		if step.status == "err" {
 			add(Warning, "could not finish its last %s: check its log and disk space", step.what)
 		}
 	}
 }
 
-// checkNodeSet adds the findings about the node set as a whole and about the
-// local clock.
+// checkNodeSet adds the findings about the node set as a whole and about the local clock.
 func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 	add := func(s Severity, format string, args ...any) {
 		report.Findings = append(report.Findings, Finding{Severity: s, Text: fmt.Sprintf(format, args...)})
@@ -205,8 +205,7 @@ func describeOffset(c node.ClockFacts) string {
 	return fmt.Sprintf("%v %s", fromMillis(math.Abs(c.AheadMS)).Round(time.Millisecond), where)
 }
 
-// clockConsequence returns the fix for a clock offset and the risk of ignoring
-// it.
+// clockConsequence returns the fix for a clock offset and the risk of ignoring it.
 func (r Rules) clockConsequence() string {
 	if r.Fenced {
 		return "synchronize it (ntpd, chrony); after a node loses data, fencing tokens depend on accurate clocks to keep increasing"

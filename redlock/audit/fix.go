@@ -14,7 +14,7 @@ func (a Answer) isConfigurable() bool {
 	return a.Facts.Persistence.AppendFsync != "" && !a.hidesProcess()
 }
 
-// hidesProcess reports whether the node has a run_id that is not that of a process.
+// hidesProcess reports whether the node's run_id comes from a proxy, and so may outlast a restart.
 func (a Answer) hidesProcess() bool { return a.Facts.RunID != "" && a.peer().Proxied }
 
 // remedy returns the fix for an error reply of the node, or "" if none is known.

@@ -22,30 +22,27 @@ type Answer struct {
 	Facts *node.Facts
 	// Err is the reason why Facts is nil.
 	Err error
-	// Peer is the server as the audit's connection identified it at the time
-	// Connected. A Locker admits nodes by the same value. If Peer is nil, it is
-	// derived from Facts.
+	// Peer is the server as the audit's connection identified it. Judge decides from it whether the
+	// node may vote, as a Locker does. If Peer is nil, it is derived from Facts.
 	Peer      *node.Peer
-	Connected clock.Instant
+	Connected clock.Instant // when Peer was read
 
-	// Met reports whether the Locker has finished at least one attempt to
-	// connect to the node, successfully or not.
+	// Met reports whether the Locker's first attempt to connect to the node has ended, successfully
+	// or not. Until then, Judge derives any quarantine from Peer and Marker, as a new client would.
 	Met bool
-	// Standing is the reason why the Locker currently excludes the node from
-	// the quorum, or nil. It can reflect events that Facts does not show, such
-	// as a restart that the Locker observed.
+	// Standing is the reason why the Locker does not count the node's votes now, or nil if it does:
+	// the node is down, unresponsive, barred or quarantined. It can reflect events that Facts does
+	// not show, such as a restart that the Locker observed.
 	Standing error
-	// Hung reports whether the node is excluded because a reply is overdue.
+	// Hung reports that Standing is set because the node is connected but has stopped replying.
 	Hung bool
-	// Barred reports whether the node is excluded because it is not eligible
-	// to vote, for example because it is a replica.
+	// Barred reports that Standing is set because the node is reachable but not eligible to vote,
+	// for example as a replica. Unlike a quarantine, that does not end with time.
 	Barred bool
-	// Run is the run_id that the Locker last accepted for the node, or empty
-	// if unknown.
+	// Run is the run_id that the Locker last accepted for the node, or empty if unknown.
 	Run string
 
-	// Marker is the node's marker key. It is read only with Config.Strict or
-	// Config.BestEffort.
+	// Marker is the node's marker key. It is read only with Config.Strict or Config.BestEffort.
 	Marker node.Marker
 	// MarkerErr is the node's error reply, if it refused to read the marker.
 	MarkerErr error
@@ -64,7 +61,8 @@ type Rules struct {
 	Prefixed bool
 	// TTL is the Locker's TTL.
 	TTL time.Duration
-	// FlagKey is the name of the flag key of Config.Fair, or empty without Fair.
+	// FlagKey names the key that shows whether any lock has waiters. It is empty without
+	// Config.Fair.
 	FlagKey string
 }
 
@@ -118,9 +116,8 @@ func Judge(answers []Answer, r Rules) *Report {
 	return report
 }
 
-// offsetFromMedian returns the offset of clocks[self] from the median of the
-// other clocks. If their number is even, it includes clocks[self] so that there
-// is a single middle value.
+// offsetFromMedian returns the offset of clocks[self] from the median of the other clocks. If their
+// number is even, it includes clocks[self] so that there is a single middle value.
 func offsetFromMedian(clocks []node.ClockFacts, self int) node.ClockFacts {
 	others := slices.Clone(clocks)
 	if len(clocks)%2 == 0 {

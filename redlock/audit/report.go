@@ -1,11 +1,9 @@
-// Package audit diagnoses problems with a Locker's Redis nodes and suggests
-// fixes.
+// Package audit diagnoses problems with a Locker's Redis nodes and suggests fixes.
 //
-// Most programs obtain a [Report] from redlock.Locker.Audit, which queries the
-// nodes and calls [Judge]. Judge is a pure function of the facts that the nodes
-// reported and the state that the Locker observed. It opens no connections and
-// acquires no locks, so a report without findings does not guarantee that an
-// acquire will succeed.
+// Most programs obtain a [Report] from redlock.Locker.Audit, which queries the nodes and calls
+// [Judge]. Judge is a pure function of the facts that the nodes reported and the state that the
+// Locker observed. It opens no connections and acquires no locks, so a report without findings does
+// not guarantee that an acquire will succeed.
 package audit
 
 import (
@@ -52,8 +50,8 @@ type NodeReport struct {
 	// NeedsMarker reports that the node has no valid marker key for Config.Strict.
 	// Its quarantine starts, and QuarantinedS counts down, only once it gets one.
 	NeedsMarker bool `json:"needs_marker,omitempty"`
-	// Run is the first eight characters of the node's run_id, if that is its own.
-	// Two nodes with the same non-empty Run are the same server.
+	// Run is the first eight characters of the node's run_id, or empty if that is unknown or does
+	// not identify one server. Two nodes with the same non-empty Run are the same server.
 	Run string `json:"run,omitempty"`
 	// Durable states whether the node keeps every key across a restart: "yes",
 	// "no" or "unknown". It is empty if Facts is nil.

@@ -11,8 +11,7 @@ import (
 // scriptFix is the fix for a script that fails for an unknown reason.
 const scriptFix = "allow the lock's Lua scripts and the commands in them, or use another server" + rediserr.SeeMoving
 
-// fencingExclusion returns the exclusion for a node on which a fenced acquire fails,
-// or nil.
+// fencingExclusion returns the exclusion for a node on which a fenced acquire fails, or nil.
 func (a Answer) fencingExclusion() *exclusion {
 	scripts := a.Facts.RefusedScripts
 	if scripts["acquire"] == "" {
@@ -28,8 +27,8 @@ func (a Answer) fencingExclusion() *exclusion {
 	}
 }
 
-// checkScripts adds a finding for the scripts that failed in a dry run. A failure of
-// the basic scripts explains the others.
+// checkScripts adds findings for the scripts that failed in a dry run. If extend or release failed,
+// it reports only those, because their failure explains the others.
 func (r Rules) checkScripts(a Answer, add addFunc) {
 	f := a.Facts
 	var cannot []string

@@ -27,13 +27,14 @@ func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
 	}
 }
 
-// shardFix avoids the outages of shards under Config.Strict without administering the cluster.
+// shardFix is advice for users who cannot administer their cluster. It avoids the outage that
+// follows under Config.Strict when two of the three shards fail over together.
 const shardFix = "use one slot of the cluster and two small servers as the three nodes, after stopping all clients" + rediserr.SeeMoving + rediserr.OrBestEffort
 
-// checkSharedMasters adds a warning for each slot that must move to another master.
+// checkSharedMasters adds a finding for each hash slot that should move because it shares a master.
 func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
-	// A move starts a quarantine, so a slot that votes stays where it is.
-	staying := map[string]int{} // slot by master
+	// Visit voting nodes first, so that their hash slots stay: a move starts a quarantine.
+	staying := map[string]int{} // hash slot by master
 	for _, votes := range []bool{true, false} {
 		for _, n := range shards {
 			if n.Votes != votes {
@@ -49,7 +50,7 @@ func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
 	}
 }
 
-// describeSharing returns the cost and the fix for a slot whose master has another of the three.
+// describeSharing returns the cost and the fix for two of the three shards being on one master.
 func (r Rules) describeSharing(f *node.Facts) string {
 	move := fmt.Sprintf("move slot %d to a master that has none of the three", f.Slot)
 	if r.BestEffort {
@@ -62,7 +63,7 @@ func (r Rules) describeSharing(f *node.Facts) string {
 	return text
 }
 
-// checkCoverage recommends that the cluster keep serving while one master is down.
+// checkCoverage adds a finding if cluster-require-full-coverage may stop all shards when one fails.
 func checkCoverage(shards []NodeReport, add addFunc) {
 	const fix = "set cluster-require-full-coverage no on all members. Your application's keys on the other shards " +
 		"then stay readable and writable too, so it must tolerate errors for only some of its keys"

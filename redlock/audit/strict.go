@@ -8,7 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// errNeedsMarker means that the next client to connect will write a new marker.
+// errNeedsMarker means that a node has no valid marker, so the next client to connect will write
+// one.
 var errNeedsMarker = errors.New("has no valid marker key, so Config.Strict quarantines it from the first contact by a client")
 
 // admitMarker applies the rules of Config.Strict to the marker of node i, as a new
@@ -29,7 +30,7 @@ func admitMarker(voters *protocol.Voters, i int, a Answer) error {
 }
 
 // markerExclusion returns the reason why a node's marker keeps it from voting, or
-// nil. elected is the node's result from admitAll.
+// nil. admitErr is the node's result from admitAll.
 func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 	switch {
 	case !r.Strict:
