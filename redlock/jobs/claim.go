@@ -13,16 +13,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
-// A claim is a lock that Once takes before the job's own, and leaves to expire after the
-// hold or MaxTTL. It picks one of the hosts that find a tick open. For releases that keep
-// no record, it is also the only sign of a run.
+// A claim is a lock that Once takes before the job's own, and leaves to expire after the hold or
+// MaxTTL, whichever is less. It picks one of the hosts that find that a tick has not run. Older
+// versions of the library keep no job record, and rely on the claim alone.
 
+// claimKey returns the key of the claim, the lock that picks one host for a tick.
 func (j *job) claimKey() string { return j.key + keyname.JobHold }
 
-// minClaimDelay lets a competitor undo a failed attempt before claimTick retries.
+// minClaimDelay is the shortest pause of awaitUndo.
 const minClaimDelay = 10 * time.Millisecond
 
-// awaitUndo pauses before the nth retry of a claim. The next request reports a cancellation.
+// awaitUndo pauses before the nth retry of a claim, so that competitors can undo their failed
+// attempts. If ctx is done, it returns early and leaves the error to the caller's next request.
 func (j *job) awaitUndo(ctx context.Context, n int) {
 	j.access.Sleep(ctx, minClaimDelay+j.access.Backoff(min(n+3, 5)))
 }
@@ -30,9 +32,8 @@ func (j *job) awaitUndo(ctx context.Context, n int) {
 // claimTick acquires the claim, or returns ErrSkipped if another call has it on a
 // majority of the nodes.
 //
-// TryAcquire resolves split votes only within NodeTimeout, which is short for a
-// short hold. It may then return ErrHeld to every host, and all would skip the
-// tick without an error.
+// It retries split votes, because TryAcquire does so only within NodeTimeout, which is short for a
+// short hold. Every host could otherwise get ErrHeld, and skip the tick without an error.
 func (j *job) claimTick(ctx context.Context) (*redlock.Lease, error) {
 	claims := j.access.ForClaims(j.hold)
 	var previous split.Observations
@@ -54,8 +55,8 @@ func (j *job) claimTick(ctx context.Context) (*redlock.Lease, error) {
 	}
 }
 
-// undecidedError returns the error for a claim that failed with err although no other
-// claim is known to have won.
+// undecidedError returns the error for a claim that failed with err although no other claim is known
+// to have won. It replaces ErrHeld with ErrNoQuorum, because no host may be running the tick.
 func undecidedError(err error) error {
 	if !errors.Is(err, redlock.ErrHeld) {
 		return err
@@ -63,7 +64,7 @@ func undecidedError(err error) error {
 	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
 }
 
-// leaseVotes returns votes without the holders that are not leases.
+// leaseVotes converts votes for split.Judge. It keeps a holder only if that is a lease.
 func leaseVotes(votes []redlock.Vote) split.Observations {
 	result := make(split.Observations, len(votes))
 	for i, v := range votes {
@@ -75,9 +76,9 @@ func leaseVotes(votes []redlock.Vote) split.Observations {
 	return result
 }
 
-// checkQuarantinedClaim returns ErrSkipped if outage is due to quarantines, and a majority
-// of the nodes has a lasting claim. Otherwise it returns outage. The claim would be gone by
-// the end of the quarantine.
+// checkQuarantinedClaim looks for another host's claim if quarantines caused outage, the failure to
+// read the record. It returns ErrSkipped if a majority has a claim that is not undone after a pause,
+// and otherwise outage. It cannot wait for the quarantine, which outlasts the claim.
 func (j *job) checkQuarantinedClaim(ctx context.Context, outage error) error {
 	failure, ok := errors.AsType[*redlock.AttemptError](outage)
 	if !ok || !slices.ContainsFunc(failure.Votes, func(v redlock.Vote) bool { return v.Quarantined > 0 }) {
@@ -88,7 +89,7 @@ func (j *job) checkQuarantinedClaim(ctx context.Context, outage error) error {
 	if err != nil || !first.Held || first.NoLock != nil {
 		return outage
 	}
-	j.awaitUndo(ctx, 0) // it may be a failed attempt
+	j.awaitUndo(ctx, 0) // the claim may belong to a failed attempt
 	second, err := j.locker.Inspect(ctx, j.claimKey())
 	if err == nil && second.Holder != first.Holder && j.access.Now().Upper(start) < first.Remaining {
 		return outage

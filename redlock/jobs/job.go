@@ -21,18 +21,19 @@ var ErrSkipped = errors.New("jobs: skipped")
 
 // A job holds the arguments of Once or Ensure.
 type job struct {
-	locker       *redlock.Locker // without its wait limit, which applies to the call and not to each step
-	access       lockaccess.Access[*redlock.Locker]
-	callerAccess lockaccess.Access[*redlock.Locker] // the caller's Locker
-	key          string
-	hold         time.Duration // for Ensure, the period
-	fn           lockedFunc
-	call         *jobcall.Call
+	locker       *redlock.Locker                    // has no wait limit, which applies to the call, not each step
+	access       lockaccess.Access[*redlock.Locker] // internals of locker
+	callerAccess lockaccess.Access[*redlock.Locker] // internals of the caller's Locker, which has the wait limit
+	key          string                             // key of the job's lock
+	hold         time.Duration                      // the hold of Once, or the period of Ensure
+	fn           lockedFunc                         // the caller's function, which does the work
+	call         *jobcall.Call                      // state that all tries for one tick share
 }
 
+// A lockedFunc is a function that runs while its lease holds a lock.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// newJob returns a job without a call, or an error if key or fn is invalid.
+// newJob returns a job whose field call is not yet set, or an error if key or fn is invalid.
 func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
 	switch {
 	case key == "":
@@ -54,13 +55,13 @@ func checkHold(name string, d time.Duration) error {
 	return nil
 }
 
-// run takes the job's lock with do, and runs the job unless begin fails. It then records a
-// success; if persist is set, even through a short outage.
+// run takes the job's lock with do, calls begin under it, and then j.fn unless begin fails. If j.fn
+// succeeds, run records that. persist makes it retry the record through a short outage.
 func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFunc) error, begin lockedFunc, persist bool) error {
 	var beginErr error
 	var succeeded bool
 	err := do(ctx, j.key, func(held context.Context, lease *redlock.Lease) error {
-		// With the lease's context, a lost lease would look like a cancellation by the caller.
+		// Pass ctx, not held: with held, a lost lease would look like a cancellation by the caller.
 		beginErr = begin(ctx, lease)
 		if beginErr != nil {
 			return nil
@@ -92,14 +93,14 @@ func checkLease(lease *redlock.Lease) error {
 // If persist is set, it retries for as long as lease is now valid. A failure goes only to the
 // trace: an error would make the caller repeat the work.
 //
-// It reports whether the run counts as a success, whatever its release reveals. That is so
-// once a node may have the record, because one copy makes other calls skip the job.
+// It reports whether the run counts as a success even if the release then finds the lease lost. The
+// run counts once a node may have the record, because one copy makes other calls skip the job.
 func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) (succeeded bool) {
 	start := j.access.Now()
 	limit := lease.Remaining()
 	mayBeRecorded := false
 	for n := 0; ; n++ {
-		// Read first, so that the check of the lock follows any outage.
+		// Read before calling WasFreed, so that it checks the lock after any outage has ended.
 		reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobSuccess)
 		if err == nil {
 			if !mayBeRecorded && j.access.WasFreed(ctx, lease) {
@@ -122,9 +123,10 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist b
 	return checkLease(lease) != nil && !j.access.WasFreed(ctx, lease)
 }
 
+// newRecord returns a record of a start or success, with a random ID and j's hold.
 func (j *job) newRecord() jobrecord.Record { return jobrecord.Record{ID: rand.Text(), Hold: j.hold} }
 
-// writeRecord replaces the record that suffix names, whatever it says.
+// writeRecord replaces the record in the key j.key+suffix with a new one, whatever its content.
 func (j *job) writeRecord(ctx context.Context, suffix string) error {
 	reading, err := j.access.ReadRecord(ctx, j.key, suffix)
 	if err != nil {

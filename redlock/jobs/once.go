@@ -71,17 +71,18 @@ func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Dur
 	return err
 }
 
-// tickPause returns the delay after the nth failure of tryTick. It grows to half a second,
-// because each failure is traced.
+// tickPause returns the delay after the nth failure of tryTick. Its minimum grows to half a second,
+// so that an outage does not flood Config.Trace with failures.
 func (j *job) tickPause(n int) time.Duration {
 	return max(j.access.Backoff(n), time.Duration(min(n, 20))*25*time.Millisecond)
 }
 
-// tryTick is the tryFunc of Once.
+// tryTick is the tryFunc of Once: it checks the record, takes the claim and then the job's lock,
+// records the start and runs the job.
 func (j *job) tryTick(ctx, wait context.Context) error {
-	// Read the record and claim the tick first, so that only its winner tries the lock.
-	// Otherwise a late host could hold the lock, just to find its tick taken, when the next
-	// tick needs it.
+	// Read the record and claim the tick first, so that only the claim's winner tries the lock.
+	// Otherwise a delayed host could take the lock only to find that its tick has run, and block the
+	// next tick meanwhile.
 	if _, err := j.checkTick(wait); err != nil {
 		return j.checkQuarantinedClaim(wait, err)
 	}
@@ -95,7 +96,7 @@ func (j *job) tryTick(ctx, wait context.Context) error {
 	var locked bool
 	err = j.run(ctx, j.locker.TryDo, func(ctx context.Context, lease *redlock.Lease) error {
 		locked = true
-		token, err := claim.HandOver() // nobody takes it over, so it stays until its TTL ends
+		token, err := claim.HandOver() // nobody takes the claim over, so it stays until its TTL ends
 		if err != nil {
 			return err
 		}
@@ -128,6 +129,8 @@ func (j *job) checkTick(ctx context.Context) (lockaccess.Reading, error) {
 	waited, drift := at.Upper(j.call.Begun), j.access.Drift()
 	switch {
 	case slices.Contains(abandoned, last.ID):
+		// This call abandoned a start record, but another host copied it over a different run's
+		// record. It may now stand for a real run.
 		return nil, j.unknownError("another host has taken this call's failed start for a run")
 	case last.WasHeld(waited + drift.Over(waited) - drift.Over(0)): // even without a quorum
 		reading.Repair(ctx)

@@ -55,7 +55,7 @@ import (
 //     extension.repeatRestores repeats denied restores. Bound: the end of the lease, or MaxHold.
 //
 // An attempt to connect is also repeated once if the process was frozen during it, and an
-// extension once if its findings are inconclusive. go-redis retries no lock operation, and
+// extension once if Placement.IsInconclusive says so. go-redis retries no lock operation, and
 // job.recordSuccess retries only for Ensure.
 // jobcall.Retries repeats nothing: it makes the calls of 1 count as one tick.
 
