@@ -166,7 +166,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 		err = c.socket.annotateError(c.identify(ctx, n.onClusterInfo))
 		if c.socket.replied {
 			n.contact.RecordAnswer(opts.Addr)
-		} else if _, plain := socket.(*net.TCPConn); plain {
+		} else if _, separateGet := socket.(*net.TCPConn); separateGet {
 			err = n.contact.ExplainTLS(err, opts)
 		}
 	}

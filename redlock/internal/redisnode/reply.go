@@ -33,7 +33,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 // readCommand is like read, but expects no reply from the queue first.
 func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 	r := &c.socket.values
-	if isSet(p[0]) && !sent.plain && r.skipNull() {
+	if isSet(p[0]) && !sent.separateGet && r.skipNull() {
 		p[0].Reply = node.Reply{Vote: quorum.Granted}
 		return nil, nil
 	}
@@ -47,8 +47,8 @@ func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 	op := p[0]
 	switch sharedAcquire := op.Shared && op.Kind == node.OpAcquire; {
 	case isSet(op):
-		op.Reply, err = c.setReply(op, v, refusal, sent.plain), r.skipElements(v)
-		if sent.plain && err == nil {
+		op.Reply, err = c.setReply(op, v, refusal, sent.separateGet), r.skipElements(v)
+		if sent.separateGet && err == nil {
 			err = r.readHolder(op)
 		}
 	case op.Kind == node.OpInspect:
@@ -105,15 +105,15 @@ func (c *redisConn) setHadNoEffect(refusal error) bool {
 var rejectedSet = regexp.MustCompile(`^(NOPERM |ERR syntax error|ERR no server )`)
 
 // setReply interprets the reply to a SET.
-func (c *redisConn) setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
+func (c *redisConn) setReply(op *node.Op, v value, refusal error, separateGet bool) node.Reply {
 	switch {
 	case refusal != nil && redis.HasErrorPrefix(refusal, "WRONGTYPE"): // the key exists but is not a lock
 		return node.Reply{Vote: quorum.Denied, Err: refusal}
 	case refusal != nil:
 		return node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: c.setHadNoEffect(refusal)}
-	case plain && v.kind == valueText, !plain && v.kind == valueNull, !plain && v.kind == valueText && string(v.text) == string(op.Token):
+	case separateGet && v.kind == valueText, !separateGet && v.kind == valueNull, !separateGet && v.kind == valueText && string(v.text) == string(op.Token):
 		return node.Reply{Vote: quorum.Granted}
-	case plain && v.kind == valueNull:
+	case separateGet && v.kind == valueNull:
 		return node.Reply{Vote: quorum.Denied}
 	case v.kind == valueText:
 		return node.Reply{Vote: quorum.Denied, Holder: parseHolder(op, v.text)}

@@ -187,7 +187,7 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
 		batch := batchtest.Of(batchtest.Acquire("k", token, time.Second))
-		refusal, err := conn.read(batch, dialect{plain: c.plain})
+		refusal, err := conn.read(batch, dialect{separateGet: c.plain})
 		if err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
