@@ -101,9 +101,9 @@ type hostWatch struct {
 	cancel context.CancelCauseFunc
 
 	// Only run uses the fields below.
-	reported bool         // the failure of the current move has been reported
-	listed   bool         // an answer has had the connection's address, so it is not a tunnel's
-	same     []netip.Addr // addresses that lead to the connection's server, starting with its own
+	reported         bool         // the failure of the current move has been reported
+	resolvedToServer bool         // an answer has had the connection's address, so it is not a tunnel's
+	serverAddrs      []netip.Addr // addresses that lead to the connection's server, starting with its own
 }
 
 // newHostWatch adds a watch to c, whose dialer t has traced. It returns nil if c needs none.
@@ -116,14 +116,14 @@ func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
 	if host == "" {
 		return nil
 	}
-	w := &hostWatch{node: n, conn: c, host: host, listed: listed, same: []netip.Addr{remote.Addr()}}
+	w := &hostWatch{node: n, conn: c, host: host, resolvedToServer: listed, serverAddrs: []netip.Addr{remote.Addr()}}
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	c.background.add(w.run)
 	return w
 }
 
-// move returns the move that w has found, or nil. w may be nil.
-func (w *hostWatch) move() *movedError {
+// foundMove returns the move that w has found, or nil. w may be nil.
+func (w *hostWatch) foundMove() *movedError {
 	if w == nil || w.ctx.Err() == nil {
 		return nil
 	}
@@ -133,8 +133,8 @@ func (w *hostWatch) move() *movedError {
 
 func (w *hostWatch) run(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { w.cancel(nil) })()
-	if !w.listed {
-		w.hasLeft() // the first answer must precede the move
+	if !w.resolvedToServer {
+		w.nameLeftServer() // the first answer must precede the move
 	}
 	for {
 		select {
@@ -142,7 +142,7 @@ func (w *hostWatch) run(ctx context.Context) {
 		case <-w.ctx.Done():
 			return
 		}
-		if !w.hasLeft() {
+		if !w.nameLeftServer() {
 			continue
 		}
 		if moved := w.confirmMove(); moved != nil {
@@ -152,20 +152,20 @@ func (w *hostWatch) run(ctx context.Context) {
 	}
 }
 
-// hasLeft looks up the name, and reports whether the answer has lost every address of
+// nameLeftServer looks up the name, and reports whether the answer has lost every address of
 // the connection's server. If the lookup fails, it returns false.
-func (w *hostWatch) hasLeft() bool {
+func (w *hostWatch) nameLeftServer() bool {
 	ctx, cancel := context.WithTimeout(w.ctx, w.node.opts.DialTimeout)
 	defer cancel()
 	answer, err := net.DefaultResolver.LookupNetIP(ctx, "ip", w.host)
 	if err != nil {
 		return false
 	}
-	if slices.ContainsFunc(answer, func(ip netip.Addr) bool { return slices.Contains(w.same, normalizeIP(ip)) }) {
-		w.listed, w.reported = true, false
+	if slices.ContainsFunc(answer, func(ip netip.Addr) bool { return slices.Contains(w.serverAddrs, normalizeIP(ip)) }) {
+		w.resolvedToServer, w.reported = true, false
 		return false
 	}
-	return w.listed
+	return w.resolvedToServer
 }
 
 // confirmMove connects as a new process would. It returns nil unless that reaches a
@@ -185,15 +185,15 @@ func (w *hostWatch) confirmMove() *movedError {
 	case next.peer.Replica || next.sentinel:
 		w.reportFailure(errors.New("the new server is not a master"))
 		return nil
-	case !identified && slices.Contains(w.same, to):
+	case !identified && slices.Contains(w.serverAddrs, to):
 		return nil
 	case identified && next.peer.RunID == old.RunID:
-		if !slices.Contains(w.same, to) {
-			w.same = append(w.same, to)
+		if !slices.Contains(w.serverAddrs, to) {
+			w.serverAddrs = append(w.serverAddrs, to)
 		}
 		return nil
 	}
-	return &movedError{host: w.host, from: w.same[0], to: to, replaced: identified}
+	return &movedError{host: w.host, from: w.serverAddrs[0], to: to, replaced: identified}
 }
 
 // reportFailure reports that cause keeps the connection from following its name. It does
@@ -202,7 +202,7 @@ func (w *hostWatch) reportFailure(cause error) {
 	if !w.reported && w.ctx.Err() == nil && w.node.onFailedMove != nil {
 		w.reported = true
 		w.node.onFailedMove(fmt.Errorf("host name %s has left %v, but this client cannot follow and still locks there, "+
-			"so a lock can get two holders%s: %w", w.host, w.same[0], rediserr.SeeMoving, cause))
+			"so a lock can get two holders%s: %w", w.host, w.serverAddrs[0], rediserr.SeeMoving, cause))
 	}
 }
 
@@ -227,14 +227,14 @@ func (e *movedError) Error() string {
 //go:embed retire.lua
 var retireSource string
 
-// leave ends the connection after the replies to earlier requests, and sets those of the
+// closeAfterMove ends the connection after the replies to earlier requests, and sets those of the
 // unsent batch to Unknown. It returns the connection's error.
 //
 // With Config.Strict, it also invalidates the marker of a server that was replaced. That
 // stops the grants to processes that have not moved yet, and makes even a new process
 // quarantine the server if the name moves back. leave does not wait for the reply, because
 // the old server may hang, and a failure changes nothing.
-func (c *redisConn) leave(moved *movedError, batch []*node.Op) error {
+func (c *redisConn) closeAfterMove(moved *movedError, batch []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
 		if c.mode == lockmode.Strict && moved.replaced {
 			b = appendCommand(b, "eval", retireSource, "1", c.keys.slotKey())

@@ -28,8 +28,8 @@ func (c *redisConn) Idle(ctx context.Context) error {
 	if err := c.waitForFailure(waiting); err != nil || ctx.Err() != nil {
 		return err
 	}
-	if moved := c.watch.move(); moved != nil {
-		return c.leave(moved, nil)
+	if moved := c.watch.foundMove(); moved != nil {
+		return c.closeAfterMove(moved, nil)
 	}
 	return net.ErrClosed // Close has stopped the watch
 }
