@@ -65,9 +65,9 @@ func newRawSocket(conn net.Conn, sent func()) *rawSocket {
 // the rest. If there is none, it waits until data arrives, the connection is closed
 // or maxFirstWait has passed. It overwrites the read deadline. request must not be
 // empty, and no earlier reply may be outstanding.
-func (s *rawSocket) writeAndWait(request []byte) (unsent []byte, err error) {
+func (s *rawSocket) writeAndWait(pipeline []byte) (unsent []byte, err error) {
 	s.conn.SetReadDeadline(time.Now().Add(maxFirstWait))
-	s.buf, s.err = request, nil
+	s.buf, s.err = pipeline, nil
 	// The poller is armed before the write, so the reply cannot be missed. If the
 	// connection is closed, the next Read or Write reports it.
 	s.raw.Read(s.write)

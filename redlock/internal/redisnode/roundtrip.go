@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// largestRequest is the largest request buffer kept for reuse, in bytes. It
+// maxPipelineBuf is the largest request buffer kept for reuse, in bytes. It
 // fits a full batch with keys of typical length.
-const largestRequest = 1 << 18
+const maxPipelineBuf = 1 << 18
 
 // A writeLock is a mutex of capacity 1. Waiting for a sync.Mutex would stop the clock of a
 // user's synctest bubble, in which the holder may be sleeping in a Dialer's Write.
@@ -44,16 +44,16 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	if err != nil {
 		c.writing.Unlock()
 	} else {
-		request := c.request[:0]
+		pipeline := c.pipelineBuf[:0]
 		if login != nil {
-			request = appendLogin(request, login)
+			pipeline = appendLogin(pipeline, login)
 		}
-		request = write(request)
-		c.request = request
-		if cap(request) > largestRequest {
-			c.request = nil
+		pipeline = write(pipeline)
+		c.pipelineBuf = pipeline
+		if cap(pipeline) > maxPipelineBuf {
+			c.pipelineBuf = nil
 		}
-		err = c.writeAndUnlock(request, deadline, idle)
+		err = c.writeAndUnlock(pipeline, deadline, idle)
 		writeFailed = err != nil
 	}
 
@@ -87,11 +87,11 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 // idle reports whether the replies to all earlier requests have been read, so that no
 // other goroutine is reading. Only then can c.raw send the request, because it goes on to
 // wait briefly for the reply. That overwrites the read deadline, but reads nothing.
-func (c *redisConn) writeAndUnlock(request []byte, deadline time.Time, idle bool) error {
-	unsent := request
+func (c *redisConn) writeAndUnlock(pipeline []byte, deadline time.Time, idle bool) error {
+	unsent := pipeline
 	var err error
-	if idle && c.raw != nil && len(request) > 0 {
-		unsent, err = c.raw.writeAndWait(request)
+	if idle && c.raw != nil && len(pipeline) > 0 {
+		unsent, err = c.raw.writeAndWait(pipeline)
 		if len(unsent) == 0 {
 			// c.raw unlocked c.writing before it waited, through the callback that
 			// useRawSocket gave it, so that the next request need not wait for this reply.
