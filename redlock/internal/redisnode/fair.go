@@ -106,11 +106,11 @@ func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var place node.Reply
+	var position node.Reply
 	if v.isError("NOSCRIPT") {
 		c.fairCached.Store(false)
 	} else if v.kind == valueList && v.n == 2 {
-		place, err = r.readPlace()
+		position, err = r.readPosition()
 	} else {
 		err = r.skipElements(v)
 	}
@@ -118,12 +118,12 @@ func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
 		return nil, err
 	}
 	refusal, err = c.readCommand(p, sent)
-	p[0].Reply.Ticket, p[0].Reply.Ahead = place.Ticket, place.Ahead
+	p[0].Reply.Ticket, p[0].Reply.Ahead = position.Ticket, position.Ahead
 	return refusal, err
 }
 
-// readPlace reads the two numbers that start fair.lua's reply to an acquire.
-func (r *respReader) readPlace() (node.Reply, error) {
+// readPosition reads the two numbers that start fair.lua's reply to an acquire.
+func (r *respReader) readPosition() (node.Reply, error) {
 	var numbers [2]int64
 	for i := range numbers {
 		v, err := r.readReply()
@@ -140,7 +140,7 @@ func (r *respReader) readPlace() (node.Reply, error) {
 
 // readSharedAcquire reads the three elements of the reply to a shared acquire.
 func (r *respReader) readSharedAcquire(op *node.Op) error {
-	place, err := r.readPlace()
+	position, err := r.readPosition()
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (r *respReader) readSharedAcquire(op *node.Op) error {
 		op.Reply = scriptReply(op, v)
 	}
 	if op.Waiter != nil {
-		op.Reply.Ticket, op.Reply.Ahead = place.Ticket, place.Ahead
+		op.Reply.Ticket, op.Reply.Ahead = position.Ticket, position.Ahead
 	}
 	return r.skipElements(v)
 }
