@@ -100,7 +100,7 @@ func (c *redisConn) appendFairCall(b []byte, p command, action string, whole boo
 
 // readQueued reads the replies to an acquire that fair.lua has prepared. The lock
 // does not depend on the queue, so an error of that script is not reported.
-func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
+func (c *redisConn) readQueued(p command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	v, err := r.readReply()
 	if err != nil {
@@ -117,9 +117,9 @@ func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
 	if err != nil {
 		return nil, err
 	}
-	refusal, err = c.readCommand(p, sent)
+	errReply, err = c.readCommand(p, sent)
 	p[0].Reply.Ticket, p[0].Reply.Ahead = position.Ticket, position.Ahead
-	return refusal, err
+	return errReply, err
 }
 
 // readPosition reads the two numbers that start fair.lua's reply to an acquire.

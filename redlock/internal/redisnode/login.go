@@ -108,11 +108,11 @@ func (c *redisConn) mayKeepDeadHookLogin() bool {
 }
 
 // isCheckedAfter reports whether the error reply to an operation calls for a check.
-func (l *loginChecks) isCheckedAfter(refusal error) bool {
-	if l.inDoubt.Load() && isACLDenial(refusal) {
+func (l *loginChecks) isCheckedAfter(errReply error) bool {
+	if l.inDoubt.Load() && isACLDenial(errReply) {
 		return true
 	}
-	return l.hasProvider && rejectsLogin(refusal)
+	return l.hasProvider && rejectsLogin(errReply)
 }
 
 // findBetterLogin reports whether a new login to n has a right that c needs but lacks, and

@@ -23,7 +23,7 @@ var errNoLock = errors.New("key holds a value that is not a lock")
 // read reads the node's reply to p and sets the Reply of each operation.
 // refusal is an error reply to the command as a whole. err is an I/O or
 // protocol error.
-func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
+func (c *redisConn) read(p command, sent dialect) (errReply, err error) {
 	if precedesAcquire(p[0]) {
 		return c.readQueued(p, sent)
 	}
@@ -31,7 +31,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 }
 
 // readCommand is like read, but expects no reply from the queue first.
-func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
+func (c *redisConn) readCommand(p command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	if isSet(p[0]) && !sent.separateGet && r.skipNull() {
 		p[0].Reply = node.Reply{Vote: quorum.Granted}
@@ -42,17 +42,17 @@ func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 		return nil, err
 	}
 	if v.kind == valueError {
-		refusal = rediserr.Error(redactTokens(string(v.text), p))
+		errReply = rediserr.Error(redactTokens(string(v.text), p))
 	}
 	op := p[0]
 	switch sharedAcquire := op.Shared && op.Kind == node.OpAcquire; {
 	case isSet(op):
-		op.Reply, err = c.setReply(op, v, refusal, sent.separateGet), r.skipElements(v)
+		op.Reply, err = c.setReply(op, v, errReply, sent.separateGet), r.skipElements(v)
 		if sent.separateGet && err == nil {
 			err = r.readHolder(op)
 		}
 	case op.Kind == node.OpInspect:
-		if op.Reply, refusal, err = r.readInspection(v, refusal); err == nil {
+		if op.Reply, errReply, err = r.readInspection(v, errReply); err == nil {
 			err = r.readListing(op)
 		}
 	case sharedAcquire && v.kind == valueList && v.n == 3:
@@ -72,8 +72,8 @@ func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap && !op.Shared
 		for _, op := range p {
 			switch {
-			case refusal != nil:
-				op.Reply = node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: op.Kind == node.OpAcquire && rejectedBeforeRun(refusal)}
+			case errReply != nil:
+				op.Reply = node.Reply{Vote: quorum.Unknown, Err: errReply, Nothing: op.Kind == node.OpAcquire && rejectedBeforeRun(errReply)}
 			case all && op.Kind == node.OpAcquire:
 				op.Reply = node.Reply{Vote: quorum.Granted, Fence: op.Fence}
 			case all:
@@ -84,7 +84,7 @@ func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 		}
 		err = r.skipElements(v)
 	}
-	return refusal, err
+	return errReply, err
 }
 
 // errorCode matches the code that starts every Redis error reply. An error
@@ -93,11 +93,11 @@ func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 var errorCode = regexp.MustCompile(`^[A-Z]+ `)
 
 // setHadNoEffect reports whether refusal, the reply to a SET, proves that the key was not set.
-func (c *redisConn) setHadNoEffect(refusal error) bool {
+func (c *redisConn) setHadNoEffect(errReply error) bool {
 	if c.mayBeProxy { // it may report a lost reply with a code too
-		return rejectedSet.MatchString(refusal.Error()) || rejectedBeforeRun(refusal)
+		return rejectedSet.MatchString(errReply.Error()) || rejectedBeforeRun(errReply)
 	}
-	return errorCode.MatchString(refusal.Error())
+	return errorCode.MatchString(errReply.Error())
 }
 
 // rejectedSet matches the replies to a SET that an ACL denies, that has the GET option before
@@ -105,12 +105,12 @@ func (c *redisConn) setHadNoEffect(refusal error) bool {
 var rejectedSet = regexp.MustCompile(`^(NOPERM |ERR syntax error|ERR no server )`)
 
 // setReply interprets the reply to a SET.
-func (c *redisConn) setReply(op *node.Op, v value, refusal error, separateGet bool) node.Reply {
+func (c *redisConn) setReply(op *node.Op, v value, errReply error, separateGet bool) node.Reply {
 	switch {
-	case refusal != nil && redis.HasErrorPrefix(refusal, "WRONGTYPE"): // the key exists but is not a lock
-		return node.Reply{Vote: quorum.Denied, Err: refusal}
-	case refusal != nil:
-		return node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: c.setHadNoEffect(refusal)}
+	case errReply != nil && redis.HasErrorPrefix(errReply, "WRONGTYPE"): // the key exists but is not a lock
+		return node.Reply{Vote: quorum.Denied, Err: errReply}
+	case errReply != nil:
+		return node.Reply{Vote: quorum.Unknown, Err: errReply, Nothing: c.setHadNoEffect(errReply)}
 	case separateGet && v.kind == valueText, !separateGet && v.kind == valueNull, !separateGet && v.kind == valueText && string(v.text) == string(op.Token):
 		return node.Reply{Vote: quorum.Granted}
 	case separateGet && v.kind == valueNull:
@@ -142,7 +142,7 @@ func (r *respReader) readHolder(op *node.Op) error {
 
 // readInspection reads the PTTL reply and combines it with the GET reply v. It
 // returns the result, any error reply, and any I/O or protocol error.
-func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, error) {
+func (r *respReader) readInspection(v value, errReply error) (node.Reply, error, error) {
 	holder := node.Token(v.text) // the next read invalidates v.text
 	var odd error
 	if v.kind != valueText && v.kind != valueNull {
@@ -157,7 +157,7 @@ func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, 
 	}
 	switch {
 	case left.kind == valueError:
-		refusal = cmp.Or[error](refusal, rediserr.Error(left.text))
+		errReply = cmp.Or[error](errReply, rediserr.Error(left.text))
 	case left.kind != valueNumber:
 		odd = cmp.Or(odd, fmt.Errorf("unexpected PTTL reply: %v", left))
 	}
@@ -165,10 +165,10 @@ func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, 
 		return node.Reply{}, nil, err
 	}
 	switch {
-	case redis.HasErrorPrefix(refusal, "WRONGTYPE"): // the key exists but is not a lock
-		return node.Reply{Vote: quorum.Denied, Err: refusal}, nil, nil
-	case refusal != nil:
-		return node.Reply{Vote: quorum.Unknown, Err: refusal}, refusal, nil
+	case redis.HasErrorPrefix(errReply, "WRONGTYPE"): // the key exists but is not a lock
+		return node.Reply{Vote: quorum.Denied, Err: errReply}, nil, nil
+	case errReply != nil:
+		return node.Reply{Vote: quorum.Unknown, Err: errReply}, errReply, nil
 	case v.kind == valueNull:
 		return node.Reply{Vote: quorum.Denied}, nil, nil
 	case odd != nil:
@@ -210,8 +210,8 @@ func unexpectedReply(op *node.Op, v value) node.Reply {
 
 // isRedirect reports whether refusal means that the node is not the key's
 // master. Valkey sends REDIRECT after the command FAILOVER.
-func isRedirect(refusal error) bool {
-	return redis.HasErrorPrefix(refusal, "READONLY") || redis.HasErrorPrefix(refusal, "MOVED") || redis.HasErrorPrefix(refusal, "REDIRECT")
+func isRedirect(errReply error) bool {
+	return redis.HasErrorPrefix(errReply, "READONLY") || redis.HasErrorPrefix(errReply, "MOVED") || redis.HasErrorPrefix(errReply, "REDIRECT")
 }
 
 // redactTokens removes p's tokens from an error reply. Some servers echo all or

@@ -187,14 +187,14 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
 		batch := batchtest.Of(batchtest.Acquire("k", token, time.Second))
-		refusal, err := conn.read(batch, dialect{separateGet: c.plain})
+		errReply, err := conn.read(batch, dialect{separateGet: c.plain})
 		if err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
 		if got := batchtest.FormatReplies(batch); got != c.want {
 			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.plain, got, c.want)
 		}
-		if nothing := batch[0].Reply.Nothing; nothing != (refusal != nil && batch[0].Reply.Vote == quorum.Unknown) {
+		if nothing := batch[0].Reply.Nothing; nothing != (errReply != nil && batch[0].Reply.Vote == quorum.Unknown) {
 			t.Errorf("%q: unexpected Reply.Nothing = %t", c.answer, nothing)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
