@@ -11,14 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// reprobeInterval is how long audits skip an optional command that a server has
+// retestInterval is how long audits skip an optional command that a server has
 // rejected.
-const reprobeInterval = 5 * time.Minute
+const retestInterval = 5 * time.Minute
 
 // ForAudits returns a node that reaches the same server as n and is meant for
 // repeated calls of [node.Conn.Facts]. It remembers which optional commands the
 // server rejects, so that they do not fill its ACL log, and tries them again
-// after reprobeInterval or a restart. Commands that locking needs are tested
+// after retestInterval or a restart. Commands that locking needs are tested
 // every time, and so are the scripts; fenced says whether they include those for
 // fencing tokens.
 //
@@ -45,7 +45,7 @@ type auditNode struct {
 	mu       sync.Mutex    // guards the fields below
 	rejected rejections    // replaced, never modified
 	runID    string        // server process that rejected the commands
-	probedAt clock.Instant // when all commands were last tested
+	testedAt clock.Instant // when all commands were last tested
 }
 
 // Connect implements [node.Node].
@@ -67,9 +67,9 @@ type auditConn struct {
 func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
 	n, now := c.node, clk.Now()
 	n.mu.Lock()
-	known, probedAt := n.rejected, n.probedAt
-	if probedAt.IsZero() || now.Upper(probedAt) >= reprobeInterval || n.runID != c.peer.RunID {
-		known, probedAt = nil, now
+	known, testedAt := n.rejected, n.testedAt
+	if testedAt.IsZero() || now.Upper(testedAt) >= retestInterval || n.runID != c.peer.RunID {
+		known, testedAt = nil, now
 	}
 	n.mu.Unlock()
 
@@ -86,7 +86,7 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.rejected, n.runID, n.probedAt = optionalRejections(f, n.fenced), c.peer.RunID, probedAt
+	n.rejected, n.runID, n.testedAt = optionalRejections(f, n.fenced), c.peer.RunID, testedAt
 	return f, nil
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// permissionScript does nothing, and probeDigest identifies it in EVALSHA.
+// permissionScript does nothing, and permissionDigest identifies it in EVALSHA.
 const permissionScript = "return 0"
 
-var probeDigest = redis.NewScript(permissionScript).Hash()
+var permissionDigest = redis.NewScript(permissionScript).Hash()
 
 // checkPermissions tests the user's permissions by running commands on an
 // unused key, and records rejections in f. It does not send the commands in
@@ -37,7 +37,7 @@ func (c *redisConn) checkPermissions(ctx context.Context, key string, known reje
 		{"pttl", []any{"pttl", key}},
 		{"pexpire", []any{"pexpire", key, 1}},
 		{"eval", []any{"eval", permissionScript, 1, key}},
-		{"evalsha", []any{"evalsha", probeDigest, 1, key}},
+		{"evalsha", []any{"evalsha", permissionDigest, 1, key}},
 		{"ping", []any{"ping"}},
 		{"client|id", []any{"client", "id"}},
 		{"client|kill", []any{"client", "kill", "id", int64(math.MaxInt64)}}, // unused ID; before Redis 7, 0 matches all clients
