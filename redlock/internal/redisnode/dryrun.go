@@ -110,8 +110,8 @@ func (c *redisConn) tryScripts(ctx context.Context, key string, fenced bool, kno
 			runs = append(runs, notify)
 		}
 	}
-	c.calling.Lock()
-	defer c.calling.Unlock()
+	c.clientMu.Lock()
+	defer c.clientMu.Unlock()
 	pipe := c.conn.Pipeline()
 	replies := make([]*redis.Cmd, len(runs))
 	for i, run := range runs {

@@ -25,8 +25,8 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 // queryFacts is like Facts, but reports the commands in known as rejected
 // without sending them. key is the name on the node.
 func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
-	c.calling.Lock()
-	defer c.calling.Unlock()
+	c.clientMu.Lock()
+	defer c.clientMu.Unlock()
 	f := &node.Facts{Discovery: c.discovery}
 	if c.keys.IsShard() {
 		f.Slot, f.Master = c.keys.Slot, c.addr

@@ -21,8 +21,8 @@ func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.M
 	if c.sentinel {
 		return node.Marker{}, errors.New("server is a sentinel: use a redis+sentinel:// URL, or FromClient with redis.NewFailoverClient")
 	}
-	c.calling.Lock()
-	defer c.calling.Unlock()
+	c.clientMu.Lock()
+	defer c.clientMu.Unlock()
 	reply, err := c.conn.Eval(ctx, markerSource, []string{c.keys.tagKey(key)}, old, next.Value, next.TTL).Slice()
 	if err != nil {
 		return node.Marker{}, err

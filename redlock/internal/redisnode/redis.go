@@ -7,7 +7,7 @@
 // if it holds the caller's token. Queueing and vote counting are left to other
 // packages.
 //
-// Lock order: redisConn.writing before redisConn.mu. redisConn.calling is never
+// Lock order: redisConn.writing before redisConn.mu. redisConn.clientMu is never
 // held together with either.
 package redisnode
 

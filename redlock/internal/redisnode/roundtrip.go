@@ -123,7 +123,7 @@ func isClosed(done <-chan struct{}) bool {
 func (c *redisConn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.ended
+	return c.closeErr
 }
 
 // closeWithError closes the socket and records why. Only the first call has an
@@ -131,8 +131,8 @@ func (c *redisConn) closeReason() error {
 func (c *redisConn) closeWithError(why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended == nil {
-		c.ended = fmt.Errorf("connection closed: %w", why)
+	if c.closeErr == nil {
+		c.closeErr = fmt.Errorf("connection closed: %w", why)
 		c.socket.Close()
 	}
 }

@@ -117,7 +117,7 @@ func (c *redisConn) checkServesShard(ctx context.Context) error {
 	if !c.keys.IsShard() {
 		return nil
 	}
-	c.calling.Lock()
-	defer c.calling.Unlock()
+	c.clientMu.Lock()
+	defer c.clientMu.Unlock()
 	return c.conn.PTTL(ctx, c.keys.slotKey()).Err()
 }
