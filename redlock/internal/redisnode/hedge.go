@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// clientPatience is how long a go-redis client may take to find the master. It
+// clientLookupTimeout is how long a go-redis client may take to find the master. It
 // covers two rounds of a Sentinel client's default timeouts and retries.
-const clientPatience = time.Minute
+const clientLookupTimeout = time.Minute
 
 // maxHedgedCalls limits the load on sentinels that are merely slow, and on a slow master if
 // the application's Dialer ignores its context.
@@ -45,7 +45,7 @@ func hedge[T any](ctx context.Context, spare spareCalls, ask func(context.Contex
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
 	call := func() {
-		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientPatience)
+		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientLookupTimeout)
 		defer cancel()
 		value, err := ask(patient)
 		select {

@@ -27,8 +27,8 @@ import (
 // errStaleLogin ends a connection so that the next one logs in with new credentials.
 var errStaleLogin = errors.New("credentials no longer work")
 
-// loginPause is how long a login is kept before it is checked, and between two checks.
-const loginPause = time.Second
+// loginCheckInterval is how long a login is kept before it is checked, and between two checks.
+const loginCheckInterval = time.Second
 
 // deniedLockCommand matches an ACL's denial of a command that every lock needs.
 var deniedLockCommand = regexp.MustCompile(`^NOPERM .* to run the '(set|get|eval|evalsha)' command`)
@@ -66,7 +66,7 @@ type loginChecks struct {
 type loginCheck struct {
 	key   string
 	began time.Time
-	early bool // it began within loginPause of the previous check
+	early bool // it began within loginCheckInterval of the previous check
 	done  chan struct{}
 }
 
@@ -119,7 +119,7 @@ func (l *loginChecks) isCheckedAfter(errReply error) bool {
 // returns the reason. key is that of the denied operation, or empty for a health check.
 func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key string) (reason error, found bool) {
 	c.login.lackedKeys.Store(false)
-	quietSince := time.Now().Add(-loginPause)
+	quietSince := time.Now().Add(-loginCheckInterval)
 	dead := c.tryOwnLogin(key)
 	if dead == nil && !c.seemsFaulty(key, n.logins.snapshot()) {
 		return nil, false
@@ -177,7 +177,7 @@ func (l *loginChecks) request(key string) bool {
 	if l.requests == nil || !isClosed(l.latest.done) {
 		return false
 	}
-	early := time.Since(l.latest.began) < loginPause
+	early := time.Since(l.latest.began) < loginCheckInterval
 	mayBeEarly := l.lackedKeys.Load() && key != l.latest.key && !l.latest.early
 	if early && !mayBeEarly {
 		return false

@@ -16,16 +16,16 @@ type silenceContext struct {
 	done            chan struct{}
 	timer           *time.Timer
 
-	mu    sync.Mutex // guards the fields below, and calls to timer
-	err   error
-	heard time.Time // of the latest reply, or else of the start
+	mu          sync.Mutex // guards the fields below, and calls to timer
+	err         error
+	lastReplyAt time.Time // of the latest reply, or else of the start
 }
 
 // withSilenceLimit returns a context that times out after total, or once silence has passed
 // since its creation and since the latest call of the function from [replyRecorder].
 func withSilenceLimit(parent context.Context, silence, total time.Duration) (*silenceContext, context.CancelFunc) {
 	whole, cancel := context.WithTimeout(parent, total)
-	c := &silenceContext{Context: whole, silence: silence, total: total, heard: time.Now(), done: make(chan struct{})}
+	c := &silenceContext{Context: whole, silence: silence, total: total, lastReplyAt: time.Now(), done: make(chan struct{})}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(silence, c.end)
@@ -72,7 +72,7 @@ func (c *silenceContext) Value(key any) any {
 func (c *silenceContext) limitReached() (limit time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.heard) >= c.silence {
+	if time.Since(c.lastReplyAt) >= c.silence {
 		return c.silence, true
 	}
 	deadline, _ := c.Deadline()
@@ -90,7 +90,7 @@ func replyRecorder(ctx context.Context) func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.err == nil {
-			c.heard = time.Now()
+			c.lastReplyAt = time.Now()
 			c.timer.Reset(c.silence)
 		}
 	}

@@ -36,7 +36,7 @@ func TestSlotMapKeepsNewestAnswerWhileClusterSlotsHangs(t *testing.T) {
 			} else if master.Addr != "127.0.0.1:2" {
 				t.Errorf("found %s, want 127.0.0.1:2", master.Addr)
 			}
-			time.Sleep(2 * clientPatience)
+			time.Sleep(2 * clientLookupTimeout)
 		}
 	})
 }
