@@ -45,9 +45,9 @@ func compareMembers(known, members memberList) (shared int, same bool) {
 // members may be too few to recognize the cluster when those replicas return.
 type earlierList struct {
 	members memberList
-	// mayTakeOver reports that the change did not remove the master. Otherwise members
+	// keptMaster reports that the change did not remove the master. Otherwise members
 	// includes a replaced master, which may still claim the slots.
-	mayTakeOver bool
+	keptMaster bool
 }
 
 // recognize compares members with those that d knows. If they are the same cluster, it
@@ -57,7 +57,7 @@ func (d *directory) recognize(master string, members memberList) (shared int, sa
 	known, _ := d.members.Load().(memberList)
 	shared, same = compareMembers(known, members)
 	earlier, _ := d.earlier.Load().(earlierList)
-	plausibleMaster := earlier.mayTakeOver || slices.Contains(known.ids(), members[master])
+	plausibleMaster := earlier.keptMaster || slices.Contains(known.ids(), members[master])
 	if !same && plausibleMaster && len(earlier.members) > 0 {
 		_, same = compareMembers(earlier.members, members)
 	}
@@ -72,7 +72,7 @@ func (d *directory) remember(members memberList) {
 	previous, _ := d.members.Swap(members).(memberList)
 	if !slices.Equal(previous.ids(), members.ids()) {
 		master, _ := d.masterID.Load().(string)
-		d.earlier.Store(earlierList{members: previous, mayTakeOver: slices.Contains(members.ids(), master)})
+		d.earlier.Store(earlierList{members: previous, keptMaster: slices.Contains(members.ids(), master)})
 	}
 }
 
@@ -80,7 +80,7 @@ func (d *directory) remember(members memberList) {
 func (d *directory) knownAddrs() []string {
 	known, _ := d.members.Load().(memberList)
 	addrs := slices.Collect(maps.Keys(known))
-	if earlier, _ := d.earlier.Load().(earlierList); earlier.mayTakeOver {
+	if earlier, _ := d.earlier.Load().(earlierList); earlier.keptMaster {
 		addrs = slices.AppendSeq(addrs, maps.Keys(earlier.members))
 	}
 	return addrs

@@ -21,13 +21,13 @@ const memberInterval = 10 * time.Second
 type memberWatch struct {
 	directory *directory
 	server    *redisNode // connects to the master's address without a lookup
-	locking   *redisConn // the node's own connection
-	asking    *redisConn // the second connection, or nil
+	lockConn  *redisConn // the node's own connection
+	queryConn *redisConn // the second connection, or nil
 }
 
 // watchMembers makes c keep d's members current once it carries locks.
 func (c *redisConn) watchMembers(d *directory) {
-	w := &memberWatch{directory: d, server: newNode(c.opts), locking: c}
+	w := &memberWatch{directory: d, server: newNode(c.opts), lockConn: c}
 	w.server.miniredis.enabled = c.socket.miniredis.enabled
 	c.background.add(func(ctx context.Context) { w.run(ctx, memberInterval) })
 }
@@ -37,9 +37,9 @@ func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
 	defer w.disconnect()
 	var err error
 	for !rediserr.RejectsCommand(err) && clock.Sleep(ctx, clock.System{}, interval) == nil {
-		wasOpen := w.asking != nil
+		wasOpen := w.queryConn != nil
 		err = w.refresh(ctx)
-		dropped := wasOpen && w.asking == nil && !rediserr.RejectsCommand(err)
+		dropped := wasOpen && w.queryConn == nil && !rediserr.RejectsCommand(err)
 		if dropped && ctx.Err() == nil { // a server or firewall may drop idle connections
 			err = w.refresh(ctx)
 		}
@@ -49,22 +49,22 @@ func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
 // refresh asks once. It believes only the process that has the locks, while that serves their
 // slot: otherwise the address, or the process itself, may belong to another cluster by now.
 func (w *memberWatch) refresh(ctx context.Context) error {
-	if w.asking == nil {
-		conn, err := w.server.Connect(ctx, w.locking.limit)
+	if w.queryConn == nil {
+		conn, err := w.server.Connect(ctx, w.lockConn.limit)
 		if err != nil {
 			return err
 		}
-		w.asking = conn.(*redisConn)
+		w.queryConn = conn.(*redisConn)
 	}
-	c := w.asking
+	c := w.queryConn
 	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
 	c.ping(nil) // logs in with any rotated credentials; a failure closes c
 	_, members, err := c.readSlotMap(ctx, c.addr, redisaddr.ResolveMember)
-	if err != nil || c.peer.RunID != w.locking.peer.RunID {
+	if err != nil || c.peer.RunID != w.lockConn.peer.RunID {
 		w.disconnect()
 		return err
 	}
-	if err := c.conn.PTTL(ctx, w.locking.keys.slotKey()).Err(); err != nil || len(members) == 0 {
+	if err := c.conn.PTTL(ctx, w.lockConn.keys.slotKey()).Err(); err != nil || len(members) == 0 {
 		return err
 	}
 	w.directory.remember(members)
@@ -75,8 +75,8 @@ func (w *memberWatch) refresh(ctx context.Context) error {
 }
 
 func (w *memberWatch) disconnect() {
-	if w.asking != nil {
-		w.asking.Close()
-		w.asking = nil
+	if w.queryConn != nil {
+		w.queryConn.Close()
+		w.queryConn = nil
 	}
 }

@@ -30,7 +30,7 @@ func startWatchedMaster(t *testing.T) (*redisproc.TestServer, *memberWatch) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	w := &memberWatch{directory: new(directory), server: n, locking: c}
+	w := &memberWatch{directory: new(directory), server: n, lockConn: c}
 	t.Cleanup(w.disconnect)
 	w.directory.recognize("", listMembers("ab"))
 	w.directory.masterID.Store(s.Do("cluster", "myid"))
@@ -57,7 +57,7 @@ func TestMemberWatchForgetsRemovedMembers(t *testing.T) {
 
 func TestMemberWatchIgnoresAnotherProcess(t *testing.T) {
 	_, w := startWatchedMaster(t)
-	w.locking.peer.RunID = "another"
+	w.lockConn.peer.RunID = "another"
 	if err := w.refresh(t.Context()); err != nil || hasLearned(w) {
 		t.Errorf("got error %v and members %v, want the old members", err, w.directory.members.Load())
 	}
@@ -102,7 +102,7 @@ func TestMemberWatchUsesRotatedCredentials(t *testing.T) {
 	if err := w.refresh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.asking.credentials.OnNext(auth.NewBasicCredentials("new", "secret"))
+	w.queryConn.credentials.OnNext(auth.NewBasicCredentials("new", "secret"))
 	s.Do("acl", "setuser", "old", "-cluster")
 	if err := w.refresh(t.Context()); err != nil {
 		t.Error(err)
@@ -115,7 +115,7 @@ func TestMemberWatchEndsWhenDenied(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	w.run(ctx, time.Millisecond)
-	if ctx.Err() != nil || w.asking != nil {
+	if ctx.Err() != nil || w.queryConn != nil {
 		t.Error("the watch kept asking, or kept its connection")
 	}
 }
@@ -129,7 +129,7 @@ func TestMemberWatchEndsDuringHang(t *testing.T) {
 			}
 		},
 		"server": func(t *testing.T, w *memberWatch, hang func()) {
-			proxy, err := redisproc.NewProxy(w.locking.addr)
+			proxy, err := redisproc.NewProxy(w.lockConn.addr)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -153,13 +153,13 @@ func TestMemberWatchEndsDuringHang(t *testing.T) {
 				close(hung)
 				<-patience.Done()
 			}))
-			w.locking.background.add(func(ctx context.Context) { w.run(ctx, time.Millisecond) })
-			w.locking.background.start()
+			w.lockConn.background.add(func(ctx context.Context) { w.run(ctx, time.Millisecond) })
+			w.lockConn.background.start()
 			<-hung
-			if err := w.locking.Send(t.Context(), nil); err != nil {
+			if err := w.lockConn.Send(t.Context(), nil); err != nil {
 				t.Errorf("the node's own connection: %v", err)
 			}
-			w.locking.Close()
+			w.lockConn.Close()
 			if patience.Err() != nil {
 				t.Error("Close waited for the end of the hang")
 			}
