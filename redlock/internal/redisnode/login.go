@@ -52,11 +52,11 @@ const defaultLoginWait = 20 * time.Millisecond
 
 // loginChecks is the state of a connection's checks of its login. It is zero if there are none.
 type loginChecks struct {
-	requests    chan loginCheck
+	pending     chan loginCheck
 	wait        time.Duration // how long a denied batch may take, including its round trip
 	hasProvider bool          // otherwise the login comes from OnConnect
 	history     *loginHistory
-	inDoubt     atomic.Bool // any denial by an ACL requests a check
+	unproven    atomic.Bool // any denial by an ACL requests a check
 	lackedKeys  atomic.Bool // the latest check found a login that lacks only the keys
 
 	mu     sync.Mutex // guards latest
@@ -74,13 +74,13 @@ type loginCheck struct {
 // A check ends the connection with errStaleLogin if findBetterLogin succeeds.
 func (c *redisConn) watchLogin(n *redisNode) {
 	c.login.hasProvider = c.opts.CredentialsProvider != nil || c.opts.CredentialsProviderContext != nil
-	c.login.inDoubt.Store(n.logins.userMayChange.Load())
+	c.login.unproven.Store(n.logins.userMayChange.Load())
 	if c.login.hasProvider {
 		n.logins.userMayChange.Store(true)
-	} else if !c.login.inDoubt.Load() && !c.mayKeepDeadHookLogin() {
+	} else if !c.login.unproven.Load() && !c.mayMissHookUserReset() {
 		return
 	}
-	c.login.requests = make(chan loginCheck, 1)
+	c.login.pending = make(chan loginCheck, 1)
 	c.login.wait = cmp.Or(n.loginWait, c.limit)
 	c.login.history = n.logins
 	c.login.latest.began = c.opened
@@ -89,7 +89,7 @@ func (c *redisConn) watchLogin(n *redisNode) {
 			select {
 			case <-ctx.Done():
 				return
-			case check := <-c.login.requests:
+			case check := <-c.login.pending:
 				if denial, found := c.findBetterLogin(ctx, n, check.key); found {
 					n.logins.userMayChange.Store(true)
 					c.closeAfterReplies(fmt.Errorf("%w: %w", errStaleLogin, denial))
@@ -100,16 +100,16 @@ func (c *redisConn) watchLogin(n *redisNode) {
 	})
 }
 
-// mayKeepDeadHookLogin reports whether OnConnect may have logged in a user whose reset a health
+// mayMissHookUserReset reports whether OnConnect may have logged in a user whose reset a health
 // check would tolerate, because it cannot use INFO.
-func (c *redisConn) mayKeepDeadHookLogin() bool {
+func (c *redisConn) mayMissHookUserReset() bool {
 	isDirect := c.peer.ID != 0 || aclDenial.MatchString(c.peer.Untold) // behind a proxy, a check could reach a hung shard
 	return c.opts.OnConnect != nil && c.peer.RunID == "" && isDirect
 }
 
-// isCheckedAfter reports whether the error reply to an operation calls for a check.
-func (l *loginChecks) isCheckedAfter(errReply error) bool {
-	if l.inDoubt.Load() && isACLDenial(errReply) {
+// needsCheckAfter reports whether the error reply to an operation calls for a check.
+func (l *loginChecks) needsCheckAfter(errReply error) bool {
+	if l.unproven.Load() && isACLDenial(errReply) {
 		return true
 	}
 	return l.hasProvider && rejectsLogin(errReply)
@@ -121,7 +121,7 @@ func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key strin
 	c.login.lackedKeys.Store(false)
 	quietSince := time.Now().Add(-loginCheckInterval)
 	dead := c.tryOwnLogin(key)
-	if dead == nil && !c.seemsFaulty(key, n.logins.snapshot()) {
+	if dead == nil && !c.denialSeemsUnintended(key, n.logins.snapshot()) {
 		return nil, false
 	}
 	conn, err := n.Connect(ctx, c.limit)
@@ -160,21 +160,21 @@ func (c *redisConn) tryOwnLogin(key string) (denial error) {
 	return denial
 }
 
-// seemsFaulty reports whether c is in doubt, and the denial of key may not be intended. A user
+// denialSeemsUnintended reports whether c is in doubt, and the denial of key may not be intended. A user
 // that lacks key, but may set those that were granted, is taken to be limited on purpose.
-func (c *redisConn) seemsFaulty(key string, w writeHistory) bool {
-	if key == "" || len(w.keys) == 0 || !c.login.inDoubt.Load() {
+func (c *redisConn) denialSeemsUnintended(key string, w writeHistory) bool {
+	if key == "" || len(w.keys) == 0 || !c.login.unproven.Load() {
 		return false
 	}
 	return len(w.granted) == 0 || !c.maySetAll(w.granted) || c.maySet(key)
 }
 
-// request starts a check if one is due, and reports whether it did. If a new login lacked only
+// startIfDue starts a check if one is due, and reports whether it did. If a new login lacked only
 // the keys, one more check is due at once for another key.
-func (l *loginChecks) request(key string) bool {
+func (l *loginChecks) startIfDue(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.requests == nil || !isClosed(l.latest.done) {
+	if l.pending == nil || !isClosed(l.latest.done) {
 		return false
 	}
 	early := time.Since(l.latest.began) < loginCheckInterval
@@ -183,14 +183,14 @@ func (l *loginChecks) request(key string) bool {
 		return false
 	}
 	l.latest = loginCheck{key, time.Now(), early, make(chan struct{})}
-	l.requests <- l.latest
+	l.pending <- l.latest
 	return true
 }
 
 // checkLogin requests a check for a denied batch. It waits briefly, and returns an error if the
 // login has proved stale, so that the batch is resent. A slower check helps only later batches.
 func (c *redisConn) checkLogin(key string) error {
-	if !c.login.request(key) {
+	if !c.login.startIfDue(key) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.login.wait-c.peer.RoundTrip)

@@ -61,7 +61,7 @@ func (l *loginChecks) record(batch []*node.Op) {
 		w.granted.add(op.Key)
 		w.lastGranted = op.Key
 		if op.Kind == node.OpRelease {
-			l.inDoubt.Store(false)
+			l.unproven.Store(false)
 		}
 	}
 }
