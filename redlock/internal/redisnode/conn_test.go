@@ -82,7 +82,7 @@ func TestConnNeverReconnects(t *testing.T) {
 	}
 }
 
-func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
+func TestKillClosesConnectionAndDropsPendingCommands(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		n := New(batchtest.FakeOptions(s, 0))
@@ -345,7 +345,7 @@ func (c *shortConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A request whose reply is lost may have been executed, so only the lane may
+// A command whose reply is lost may have been executed, so only the lane may
 // decide to resend it. The connection must not retry as go-redis does by
 // default.
 func TestSendDoesNotRetryAfterLostReply(t *testing.T) {

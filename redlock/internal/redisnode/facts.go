@@ -92,11 +92,11 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 		f.RefusedInfo = err.Error()
 		recordRejection(f, "info", rediserr.Of(err))
 	}
-	about := parseInfo(info.Val())
-	if isLoading(about) {
-		return loadingError{about}
+	infoFields := parseInfo(info.Val())
+	if isLoading(infoFields) {
+		return loadingError{infoFields}
 	}
-	readInfo(f, about)
+	readInfo(f, infoFields)
 	if section != nil && redis.HasErrorPrefix(section.Err(), "backend server ") { // Codis takes the section for an address
 		f.Unreported = append(f.Unreported, redisfacts.OtherShards)
 	}
@@ -219,13 +219,13 @@ func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, 
 	recordRejection(f, "time", known["time"])
 	best := time.Duration(math.MaxInt64)
 	for range timeSamples {
-		var its time.Time
+		var nodeTime time.Time
 		var err error
 		before := clk.Now()
 		if slices.Contains(f.Refused, "time") {
 			err = c.conn.PTTL(ctx, key).Err()
 		} else {
-			its, err = c.conn.Time(ctx).Result()
+			nodeTime, err = c.conn.Time(ctx).Result()
 			recordRejection(f, "time", rediserr.Of(err))
 		}
 		if err != nil && !rediserr.Is(err) {
@@ -237,8 +237,8 @@ func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, 
 		}
 		best = took
 		f.RoundTripMS = toMillis(took)
-		if !its.IsZero() {
-			f.Clock = clockFacts(before.Wall(), took, its)
+		if !nodeTime.IsZero() {
+			f.Clock = clockFacts(before.Wall(), took, nodeTime)
 		}
 	}
 	return nil
@@ -247,9 +247,9 @@ func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, 
 // clockFacts estimates a node's clock offset from the send time, duration and
 // result of a TIME call. The node read its clock at some point during the call,
 // so the error is at most half the duration.
-func clockFacts(sent time.Time, took time.Duration, its time.Time) *node.ClockFacts {
+func clockFacts(sent time.Time, took time.Duration, nodeTime time.Time) *node.ClockFacts {
 	return &node.ClockFacts{
-		AheadMS:  toMillis(its.Sub(sent.Add(took / 2))),
+		AheadMS:  toMillis(nodeTime.Sub(sent.Add(took / 2))),
 		WithinMS: toMillis(took / 2),
 	}
 }

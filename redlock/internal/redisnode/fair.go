@@ -67,25 +67,25 @@ func precedesAcquire(op *node.Op) bool {
 }
 
 // appendFairCall appends the call of fair.lua for p. c.writing must be held.
-func (c *redisConn) appendFairCall(b []byte, p command, action string, whole bool) []byte {
-	args := len(p)
-	if runsAlone(p[0]) {
+func (c *redisConn) appendFairCall(b []byte, cmd command, action string, sendSource bool) []byte {
+	args := len(cmd)
+	if runsAlone(cmd[0]) {
 		args = 7
 	}
-	b = appendArrayHeader(b, 3+len(p)+args+2)
-	if cached := c.fairCached.Swap(true); whole || !cached {
+	b = appendArrayHeader(b, 3+len(cmd)+args+2)
+	if cached := c.fairCached.Swap(true); sendSource || !cached {
 		b = appendBulkString(appendBulkString(b, "eval"), fairScript().Source)
 	} else {
 		b = appendBulkString(appendBulkString(b, "evalsha"), fairScript().Sum)
 	}
-	b = appendBulkInt(b, int64(len(p)))
-	for _, op := range p {
+	b = appendBulkInt(b, int64(len(cmd)))
+	for _, op := range cmd {
 		b = appendBulkString(b, op.Key)
 	}
-	for _, op := range p {
+	for _, op := range cmd {
 		b = appendBulkString(b, string(op.Token))
 	}
-	if op := p[0]; runsAlone(op) {
+	if op := cmd[0]; runsAlone(op) {
 		var w node.Waiter
 		if op.Waiter != nil {
 			w = *op.Waiter
@@ -100,7 +100,7 @@ func (c *redisConn) appendFairCall(b []byte, p command, action string, whole boo
 
 // readQueued reads the replies to an acquire that fair.lua has prepared. The lock
 // does not depend on the queue, so an error of that script is not reported.
-func (c *redisConn) readQueued(p command, sent dialect) (errReply, err error) {
+func (c *redisConn) readQueued(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	v, err := r.readReply()
 	if err != nil {
@@ -117,8 +117,8 @@ func (c *redisConn) readQueued(p command, sent dialect) (errReply, err error) {
 	if err != nil {
 		return nil, err
 	}
-	errReply, err = c.readCommand(p, sent)
-	p[0].Reply.Ticket, p[0].Reply.Ahead = position.Ticket, position.Ahead
+	errReply, err = c.readCommand(cmd, sent)
+	cmd[0].Reply.Ticket, cmd[0].Reply.Ahead = position.Ticket, position.Ahead
 	return errReply, err
 }
 

@@ -52,7 +52,7 @@ func readFairReply(op *node.Op, text string) (rest string, err error) {
 func bulk[T ~string](s T) string { return string(appendBulkString(nil, string(s))) }
 
 func TestReadInterpretsFairReplies(t *testing.T) {
-	const place = "*3\r\n:7\r\n:2\r\n"
+	const position = "*3\r\n:7\r\n:2\r\n"
 	readers, queue := bulk(roster.ReadersHeader+"90\n90 a\n10 b\n"), bulk(roster.QueueHeader+"50\n50 r-- 1 c.1 a b\n")
 	for _, test := range []struct {
 		op           node.Op
@@ -64,13 +64,13 @@ func TestReadInterpretsFairReplies(t *testing.T) {
 		{queuedOp, "*1\r\n*1\r\n:1\r\n" + readers, "denied(" + string(node.Readers) + ") 0 0"},
 		{queuedOp, "*2\r\n:-1\r\n:0\r\n$-1\r\n", ""},
 		{queuedOp, "*2\r\n:7\r\n:0\r\n", ""},
-		{sharedOp, place + ":1\r\n", "granted 7 2"},
-		{sharedOp, place + bulk("t"), "denied(t) 7 2"},
-		{sharedOp, place + ":0\r\n", "denied(" + errNoLock.Error() + ") 7 2"},
-		{sharedOp, place + ":-2\r\n", "denied(" + node.ErrTooManyReaders.Error() + ") 7 2"},
-		{sharedOp, place + ":2\r\n", "unknown(unexpected acquire script reply: 2) 7 2"},
-		{sharedOp, place + "_\r\n", "unknown(unexpected acquire script reply: null) 7 2"},
-		{sharedOp, place + "*1\r\n:1\r\n", "unknown(unexpected acquire script reply: an array of 1) 7 2"},
+		{sharedOp, position + ":1\r\n", "granted 7 2"},
+		{sharedOp, position + bulk("t"), "denied(t) 7 2"},
+		{sharedOp, position + ":0\r\n", "denied(" + errNoLock.Error() + ") 7 2"},
+		{sharedOp, position + ":-2\r\n", "denied(" + node.ErrTooManyReaders.Error() + ") 7 2"},
+		{sharedOp, position + ":2\r\n", "unknown(unexpected acquire script reply: 2) 7 2"},
+		{sharedOp, position + "_\r\n", "unknown(unexpected acquire script reply: null) 7 2"},
+		{sharedOp, position + "*1\r\n:1\r\n", "unknown(unexpected acquire script reply: an array of 1) 7 2"},
 		{sharedOp, "*1\r\n:1\r\n", "unknown(unexpected acquire script reply: an array of 1) 0 0"},
 		{sharedOp, ":1\r\n", "unknown(unexpected acquire script reply: 1) 0 0"},
 		{sharedOp, "-OOM full\r\n", "unknown(OOM full) 0 0"},

@@ -77,10 +77,10 @@ func (c *redisConn) ping(last *probe) (denied bool, err error) {
 
 // checkReplication returns an error if the server, which now describes itself as is, has been a
 // replica since the handshake.
-func (c *redisConn) checkReplication(is node.Peer) error {
+func (c *redisConn) checkReplication(current node.Peer) error {
 	// A promoted master's ReplicationID becomes empty when it frees its backlog.
-	replaced := is.ReplicationID != "" && is.ReplicationID != c.peer.ReplicationID
-	if is.Replica != c.peer.Replica || replaced {
+	replaced := current.ReplicationID != "" && current.ReplicationID != c.peer.ReplicationID
+	if current.Replica != c.peer.Replica || replaced {
 		return errors.New("node became a replica, at least temporarily")
 	}
 	return nil

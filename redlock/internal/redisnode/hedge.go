@@ -45,9 +45,9 @@ func hedge[T any](ctx context.Context, spare spareCalls, ask func(context.Contex
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
 	call := func() {
-		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientLookupTimeout)
+		callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientLookupTimeout)
 		defer cancel()
-		value, err := ask(patient)
+		value, err := ask(callCtx)
 		select {
 		case results <- result{value, err}:
 		case <-returned:

@@ -24,13 +24,13 @@ func parseInfo(info string) map[string]string {
 
 // peerFromInfo builds a Peer from the fields of INFO.
 func peerFromInfo(info map[string]string) node.Peer {
-	data := info["master_replid"]
+	replicationID := info["master_replid"]
 	if before := info["master_replid2"]; before != "" && strings.Trim(before, "0") == "" {
-		data = "" // the node was never a replica; ignore master_replid, which also changes when a first replica attaches
+		replicationID = "" // the node was never a replica; ignore master_replid, which also changes when a first replica attaches
 	}
 	p := node.Peer{
 		RunID:         info["run_id"],
-		ReplicationID: data,
+		ReplicationID: replicationID,
 		Replica:       info["role"] != "" && info["role"] != "master",
 		Volatile:      info["aof_enabled"] == "0",
 		Version:       info["redis_version"],

@@ -120,8 +120,8 @@ func (l *loginChecks) needsCheckAfter(errReply error) bool {
 func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key string) (reason error, found bool) {
 	c.login.lackedKeys.Store(false)
 	quietSince := time.Now().Add(-loginCheckInterval)
-	dead := c.tryOwnLogin(key)
-	if dead == nil && !c.denialSeemsUnintended(key, n.logins.snapshot()) {
+	ownDenial := c.tryOwnLogin(key)
+	if ownDenial == nil && !c.denialSeemsUnintended(key, n.logins.snapshot()) {
 		return nil, false
 	}
 	conn, err := n.Connect(ctx, c.limit)
@@ -136,17 +136,17 @@ func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key strin
 	}
 	w := n.logins.snapshot()
 	keepsKey := w.lastGranted == "" || trial.maySet(w.lastGranted)
-	if dead == nil {
+	if ownDenial == nil {
 		return errors.New("an ACL denied an operation"), keepsKey && trial.maySet(key)
 	}
 	if !c.login.hasProvider { // a busy connection might never leave a user that lacks some keys
-		return dead, trial.maySetAll(w.granted)
+		return ownDenial, trial.maySetAll(w.granted)
 	}
 	// The application may have stopped locking, or changed its keys along with its user.
 	onlyInspects := key != "" && w.lastSent.Before(quietSince) && trial.mayRun("pttl", key)
 	found = keepsKey || onlyInspects || slices.ContainsFunc(w.keys, trial.maySet)
 	c.login.lackedKeys.Store(!found)
-	return dead, found
+	return ownDenial, found
 }
 
 // tryOwnLogin returns the server's reply if that rejects c's login. It drops other errors,

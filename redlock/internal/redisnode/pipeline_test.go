@@ -21,19 +21,19 @@ import (
 // A tornSocket counts writes and fails the second one halfway through.
 type tornSocket struct {
 	net.Conn
-	requests int
+	writes int
 }
 
 func (s *tornSocket) Write(b []byte) (int, error) {
-	s.requests++
-	if s.requests == 2 {
+	s.writes++
+	if s.writes == 2 {
 		return len(b) / 2, os.ErrDeadlineExceeded
 	}
 	return len(b), nil
 }
 
-// After a partial write, nothing more is sent, even while an earlier request is
-// pending. The earlier request still gets its reply.
+// After a partial write, nothing more is sent, even while an earlier pipeline is
+// pending. The earlier pipeline still gets its reply.
 func TestSendStopsAfterPartialWrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
@@ -48,8 +48,8 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 			sends.Go(func() { errs[i] = c.Send(context.Background(), batches[i]) })
 			synctest.Wait()
 		}
-		if socket.requests != 2 {
-			t.Errorf("got %d writes, want 2 (none after the partial write)", socket.requests)
+		if socket.writes != 2 {
+			t.Errorf("got %d writes, want 2 (none after the partial write)", socket.writes)
 		}
 		io.WriteString(there, "$-1\r\n")
 		sends.Wait()

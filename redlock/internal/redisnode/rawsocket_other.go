@@ -12,4 +12,4 @@ type rawSocket struct{ io.Reader }
 
 func newRawSocket(net.Conn, func()) *rawSocket { return nil }
 
-func (*rawSocket) writeAndWait(request []byte) (unsent []byte, err error) { return request, nil }
+func (*rawSocket) writeAndWait(pipeline []byte) (unsent []byte, err error) { return pipeline, nil }

@@ -23,18 +23,18 @@ var errNoLock = errors.New("key holds a value that is not a lock")
 // read reads the node's reply to p and sets the Reply of each operation.
 // refusal is an error reply to the command as a whole. err is an I/O or
 // protocol error.
-func (c *redisConn) read(p command, sent dialect) (errReply, err error) {
-	if precedesAcquire(p[0]) {
-		return c.readQueued(p, sent)
+func (c *redisConn) read(cmd command, sent dialect) (errReply, err error) {
+	if precedesAcquire(cmd[0]) {
+		return c.readQueued(cmd, sent)
 	}
-	return c.readCommand(p, sent)
+	return c.readCommand(cmd, sent)
 }
 
 // readCommand is like read, but expects no reply from the queue first.
-func (c *redisConn) readCommand(p command, sent dialect) (errReply, err error) {
+func (c *redisConn) readCommand(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
-	if isSet(p[0]) && !sent.separateGet && r.skipNull() {
-		p[0].Reply = node.Reply{Vote: quorum.Granted}
+	if isSet(cmd[0]) && !sent.separateGet && r.skipNull() {
+		cmd[0].Reply = node.Reply{Vote: quorum.Granted}
 		return nil, nil
 	}
 	v, err := r.readReply()
@@ -42,9 +42,9 @@ func (c *redisConn) readCommand(p command, sent dialect) (errReply, err error) {
 		return nil, err
 	}
 	if v.kind == valueError {
-		errReply = rediserr.Error(redactTokens(string(v.text), p))
+		errReply = rediserr.Error(redactTokens(string(v.text), cmd))
 	}
-	op := p[0]
+	op := cmd[0]
 	switch sharedAcquire := op.Shared && op.Kind == node.OpAcquire; {
 	case isSet(op):
 		op.Reply, err = c.setReply(op, v, errReply, sent.separateGet), r.skipElements(v)
@@ -57,8 +57,8 @@ func (c *redisConn) readCommand(p command, sent dialect) (errReply, err error) {
 		}
 	case sharedAcquire && v.kind == valueList && v.n == 3:
 		err = r.readSharedAcquire(op)
-	case !sharedAcquire && v.kind == valueList && v.n == int64(len(p)):
-		for _, op := range p {
+	case !sharedAcquire && v.kind == valueList && v.n == int64(len(cmd)):
+		for _, op := range cmd {
 			v, err := r.readReply()
 			if err != nil {
 				return nil, err
@@ -69,8 +69,8 @@ func (c *redisConn) readCommand(p command, sent dialect) (errReply, err error) {
 			}
 		}
 	default:
-		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap && !op.Shared
-		for _, op := range p {
+		all := v.kind == valueNumber && v.n == int64(len(cmd)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap && !op.Shared
+		for _, op := range cmd {
 			switch {
 			case errReply != nil:
 				op.Reply = node.Reply{Vote: quorum.Unknown, Err: errReply, Nothing: op.Kind == node.OpAcquire && rejectedBeforeRun(errReply)}
@@ -144,9 +144,9 @@ func (r *respReader) readHolder(op *node.Op) error {
 // returns the result, any error reply, and any I/O or protocol error.
 func (r *respReader) readInspection(v value, errReply error) (node.Reply, error, error) {
 	holder := node.Token(v.text) // the next read invalidates v.text
-	var odd error
+	var unexpected error
 	if v.kind != valueText && v.kind != valueNull {
-		odd = fmt.Errorf("unexpected GET reply: %v", v)
+		unexpected = fmt.Errorf("unexpected GET reply: %v", v)
 	}
 	if err := r.skipElements(v); err != nil {
 		return node.Reply{}, nil, err
@@ -159,7 +159,7 @@ func (r *respReader) readInspection(v value, errReply error) (node.Reply, error,
 	case left.kind == valueError:
 		errReply = cmp.Or[error](errReply, rediserr.Error(left.text))
 	case left.kind != valueNumber:
-		odd = cmp.Or(odd, fmt.Errorf("unexpected PTTL reply: %v", left))
+		unexpected = cmp.Or(unexpected, fmt.Errorf("unexpected PTTL reply: %v", left))
 	}
 	if err := r.skipElements(left); err != nil {
 		return node.Reply{}, nil, err
@@ -171,8 +171,8 @@ func (r *respReader) readInspection(v value, errReply error) (node.Reply, error,
 		return node.Reply{Vote: quorum.Unknown, Err: errReply}, errReply, nil
 	case v.kind == valueNull:
 		return node.Reply{Vote: quorum.Denied}, nil, nil
-	case odd != nil:
-		return node.Reply{Vote: quorum.Unknown, Err: odd}, nil, nil
+	case unexpected != nil:
+		return node.Reply{Vote: quorum.Unknown, Err: unexpected}, nil, nil
 	case left.n == -1:
 		return node.Reply{Vote: quorum.Granted, Holder: holder}, nil, nil // the key has no TTL
 	case left.n < 0: // the key expired between GET and PTTL
@@ -216,9 +216,9 @@ func isRedirect(errReply error) bool {
 
 // redactTokens removes p's tokens from an error reply. Some servers echo all or
 // part of a command's arguments.
-func redactTokens(text string, p command) string {
+func redactTokens(text string, cmd command) string {
 	text = reason.WithoutWords(text)
-	for _, op := range p {
+	for _, op := range cmd {
 		for _, token := range []node.Token{op.Token, op.Previous} {
 			if len(token) > 8 { // a shorter token could match an ordinary word
 				text = strings.ReplaceAll(text, string(token), token.Digest())

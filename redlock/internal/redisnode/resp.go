@@ -95,8 +95,8 @@ type respReader struct{ bufio.Reader }
 // reports whether it did. This is the fast path for a successful SET.
 func (r *respReader) skipNull() bool {
 	const null = "$-1\r\n"
-	there, _ := r.Peek(min(len(null), r.Buffered()))
-	if string(there) != null {
+	buffered, _ := r.Peek(min(len(null), r.Buffered()))
+	if string(buffered) != null {
 		return false
 	}
 	r.Discard(len(null))

@@ -162,9 +162,9 @@ func FuzzValues(f *testing.F) {
 func TestReadInterpretsSETReplies(t *testing.T) {
 	const token = "0b93a7c2"
 	for _, c := range []struct {
-		answer string
-		plain  bool
-		want   string
+		answer      string
+		separateGet bool
+		want        string
 	}{
 		{"$-1\r\n", false, "granted"},
 		{"_\r\n", false, "granted"},
@@ -187,12 +187,12 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
 		batch := batchtest.Of(batchtest.Acquire("k", token, time.Second))
-		errReply, err := conn.read(batch, dialect{separateGet: c.plain})
+		errReply, err := conn.read(batch, dialect{separateGet: c.separateGet})
 		if err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
 		if got := batchtest.FormatReplies(batch); got != c.want {
-			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.plain, got, c.want)
+			t.Errorf("%q separateGet=%t: got %s, want %s", c.answer, c.separateGet, got, c.want)
 		}
 		if nothing := batch[0].Reply.Nothing; nothing != (errReply != nil && batch[0].Reply.Vote == quorum.Unknown) {
 			t.Errorf("%q: unexpected Reply.Nothing = %t", c.answer, nothing)

@@ -58,12 +58,12 @@ func dialPair(t *testing.T, network string) (client, server net.Conn) {
 	return client, server
 }
 
-// start sends request in the background. The result is nil if the reply is the
+// start sends pipeline in the background. The result is nil if the reply is the
 // string want.
-func (p socketPair) start(request, want string) <-chan error {
+func (p socketPair) start(pipeline, want string) <-chan error {
 	result := make(chan error, 1)
 	go func() {
-		result <- p.roundTrip(func(b []byte) []byte { return append(b, request...) }, func() error {
+		result <- p.roundTrip(func(b []byte) []byte { return append(b, pipeline...) }, func() error {
 			v, err := p.socket.values.readReply()
 			if err == nil && string(v.text) != want {
 				return errors.New("got the reply " + string(v.text))
@@ -74,19 +74,19 @@ func (p socketPair) start(request, want string) <-chan error {
 	return result
 }
 
-// expect reads request on the server's end.
-func (p socketPair) expect(t *testing.T, request string) {
+// expect reads pipeline on the server's end.
+func (p socketPair) expect(t *testing.T, pipeline string) {
 	t.Helper()
-	got := make([]byte, len(request))
-	if _, err := io.ReadFull(p.server, got); err != nil || !bytes.Equal(got, []byte(request)) {
-		t.Fatalf("server read %.20q, %v; want %.20q", got, err, request)
+	got := make([]byte, len(pipeline))
+	if _, err := io.ReadFull(p.server, got); err != nil || !bytes.Equal(got, []byte(pipeline)) {
+		t.Fatalf("server read %.20q, %v; want %.20q", got, err, pipeline)
 	}
 }
 
-// hugeRequest returns a request that exceeds the buffers of a socket.
-func hugeRequest() string { return strings.Repeat("0123456", 4<<20) }
+// hugePipeline returns a pipeline that exceeds the buffers of a socket.
+func hugePipeline() string { return strings.Repeat("0123456", 4<<20) }
 
-func TestRoundTripWritesWhileEarlierRequestWaits(t *testing.T) {
+func TestRoundTripWritesWhileEarlierPipelineWaits(t *testing.T) {
 	onSockets(t, func(t *testing.T, p socketPair) {
 		for range 200 {
 			first := p.start("first", "1")
@@ -101,12 +101,12 @@ func TestRoundTripWritesWhileEarlierRequestWaits(t *testing.T) {
 	})
 }
 
-func TestRoundTripFinishesPartialWriteBeforeNextRequest(t *testing.T) {
+func TestRoundTripFinishesPartialWriteBeforeNextPipeline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	onSockets(t, func(t *testing.T, p socketPair) {
-		huge := hugeRequest()
+		huge := hugePipeline()
 		first := p.start(huge, "1")
 		p.expect(t, huge[:1])
 		second := p.start("second", "2")
@@ -134,19 +134,19 @@ func TestRoundTripSkipsPushThatArrivedEarlier(t *testing.T) {
 }
 
 func TestRoundTripEndsWithoutReply(t *testing.T) {
-	for state, request := range map[string]string{"waiting": "request", "writing": hugeRequest()} {
+	for state, pipeline := range map[string]string{"waiting": "request", "writing": hugePipeline()} {
 		t.Run("timeout while "+state, func(t *testing.T) {
 			onSockets(t, func(t *testing.T, p socketPair) {
 				p.limit = 50 * time.Millisecond
-				if err := <-p.start(request, ""); !errors.Is(err, os.ErrDeadlineExceeded) || strings.Contains(err.Error(), "raw") {
+				if err := <-p.start(pipeline, ""); !errors.Is(err, os.ErrDeadlineExceeded) || strings.Contains(err.Error(), "raw") {
 					t.Errorf("got %v, want an ordinary timeout", err)
 				}
 			})
 		})
 		t.Run("Close while "+state, func(t *testing.T) {
 			onSockets(t, func(t *testing.T, p socketPair) {
-				result := p.start(request, "")
-				p.expect(t, request[:1])
+				result := p.start(pipeline, "")
+				p.expect(t, pipeline[:1])
 				p.socket.Close()
 				if err := <-result; !errors.Is(err, net.ErrClosed) {
 					t.Errorf("got %v, want %v", err, net.ErrClosed)
@@ -155,8 +155,8 @@ func TestRoundTripEndsWithoutReply(t *testing.T) {
 		})
 		t.Run("reset while "+state, func(t *testing.T) {
 			onSockets(t, func(t *testing.T, p socketPair) {
-				result := p.start(request, "")
-				p.expect(t, request[:1])
+				result := p.start(pipeline, "")
+				p.expect(t, pipeline[:1])
 				p.server.Close() // with unread data
 				if err := <-result; err == nil || closedLocally(err) {
 					t.Errorf("got %v, want an error from the server's end", err)
@@ -177,7 +177,7 @@ func TestRoundTripReportsEndOfStream(t *testing.T) {
 	})
 }
 
-// The poller may have reported the disconnect before the request was written.
+// The poller may have reported the disconnect before the pipeline was written.
 func TestRoundTripNoticesEarlierDisconnect(t *testing.T) {
 	onSockets(t, func(t *testing.T, p socketPair) {
 		p.server.Close()
@@ -190,7 +190,7 @@ func TestRoundTripNoticesEarlierDisconnect(t *testing.T) {
 	})
 }
 
-// A proxy that has lost its server may close only one direction. The request then
+// A proxy that has lost its server may close only one direction. The pipeline then
 // causes no reset.
 func TestRoundTripNoticesEarlierHalfClose(t *testing.T) {
 	onSockets(t, func(t *testing.T, p socketPair) {

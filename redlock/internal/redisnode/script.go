@@ -55,7 +55,7 @@ func withoutComments(source string) string {
 
 // appendCall appends one script call for ops, which must all have the same
 // kind. It uses EVAL if whole is set, and EVALSHA otherwise.
-func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
+func appendCall(b []byte, ops []*node.Op, sendSource bool) []byte {
 	kind, n := ops[0].Kind, len(ops)
 	fenced := ops[0].Counter != "" && kind != node.OpRelease
 	keys, args := n, n
@@ -69,7 +69,7 @@ func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
 		keys, args = 2*n, args+1
 	}
 	b = appendArrayHeader(b, 3+keys+args)
-	if whole {
+	if sendSource {
 		b = appendBulkString(appendBulkString(b, "eval"), Scripts[kind].Source)
 	} else {
 		b = appendBulkString(appendBulkString(b, "evalsha"), Scripts[kind].Sum)

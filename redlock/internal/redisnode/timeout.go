@@ -15,16 +15,16 @@ const DialTimeout = time.Second
 
 // Connect implements [node.Node].
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
-	inTime, cancel := withSilenceLimit(ctx, n.opts.DialTimeout, n.opts.DialTimeout+limit)
+	attempt, cancel := withSilenceLimit(ctx, n.opts.DialTimeout, n.opts.DialTimeout+limit)
 	defer cancel()
-	c, err := n.connectOrAbandon(inTime, limit)
+	c, err := n.connectOrAbandon(attempt, limit)
 	switch {
 	case err == nil:
 		return c, nil
 	case ctx.Err() != nil:
 		return nil, err
 	}
-	if passed, ok := inTime.limitReached(); ok {
+	if passed, ok := attempt.limitReached(); ok {
 		err = fmt.Errorf("no connection within %v: %w", passed, err)
 	}
 	return nil, connectError{err}
