@@ -1,0 +1,210 @@
+package redisnode
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/lockmode"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// Send implements [node.Conn].
+func (c *redisConn) Send(_ context.Context, batch []*node.Op) error { return c.send(batch, nil) }
+
+// send executes batch, followed by last unless that is nil. It ends the connection if
+// the host name has moved.
+func (c *redisConn) send(batch []*node.Op, last *probe) error {
+	c.background.start()
+	moved := c.watch.foundMove()
+	if moved == nil {
+		return c.sendBatch(batch, last)
+	}
+	// The lane cannot resend to a server that hides its identity, so with Config.BestEffort
+	// the batch still goes to the old address. Config.Strict would revoke its grants.
+	if c.mode == lockmode.BestEffort && !moved.replaced {
+		if err := c.sendBatch(batch, last); err != nil {
+			return err
+		}
+		batch = nil
+	}
+	return c.closeAfterMove(moved, batch)
+}
+
+// sendBatch is like send, but ignores the host name.
+func (c *redisConn) sendBatch(batch []*node.Op, last *probe) error {
+	if len(batch) == 0 {
+		return c.checkHealth(last)
+	}
+	if c.keys.IsShard() {
+		tagged := c.keys.tagBatch(batch)
+		defer c.keys.copyReplies(batch, tagged)
+		batch = tagged
+	}
+	c.mu.Lock()
+	encoding := c.dialect
+	c.mu.Unlock()
+	again, err := c.exec(batch, &encoding, last)
+	for tries := 0; err == nil && len(again) > 0 && tries < 3; tries++ {
+		again, err = c.exec(again, &encoding, last)
+	}
+	if rediserr.Is(err) && !c.resendsAfter(err) {
+		return noResendError{err}
+	}
+	return err
+}
+
+// resendsAfter reports whether operations can succeed on the next connection after the error
+// reply in err has ended this one. With Config.BestEffort, the next master votes at once.
+func (c *redisConn) resendsAfter(err error) bool {
+	return c.mode == lockmode.BestEffort || errors.Is(err, errStaleLogin)
+}
+
+// noResendError wraps an error reply that made the connection unusable. The lane
+// resends an operation only if the connection's error matches the operation's
+// error under errors.Is. To prevent such a resend, refused has no Unwrap
+// method.
+type noResendError struct{ error }
+
+func (e noResendError) As(target any) bool { return errors.As(e.error, target) }
+
+// clusterDownMinAge is the age from which CLUSTERDOWN ends a connection with Config.BestEffort.
+// The master may be cut off and replaced. More often the whole cluster is down, and each new
+// connection would get the same reply. With Config.Strict, the marker's probe ends it.
+const clusterDownMinAge = time.Second
+
+// suggestsNewMaster reports whether an error reply means that another server may be the
+// master now, so that the connection should end.
+func (c *redisConn) suggestsNewMaster(errReply error) bool {
+	if isRedirect(errReply) {
+		return true
+	}
+	if c.mode.AllowsFailover() && redis.HasErrorPrefix(errReply, "NOREPLICAS") {
+		return true
+	}
+	return c.mode == lockmode.BestEffort && rediserr.IsClusterDown(errReply) && time.Since(c.opened) > clusterDownMinAge
+}
+
+// exec sends a batch as one pipeline and fills in the replies. If the node
+// rejects operations because of their encoding, without executing them, exec
+// updates f and returns them to be sent again.
+func (c *redisConn) exec(batch []*node.Op, d *dialect, last *probe) (again []*node.Op, err error) {
+	for _, op := range batch { // discard replies from an earlier send
+		op.Reply = node.Reply{}
+	}
+	sent := *d
+	var fatal error           // a reply that makes the connection unusable
+	var redirected []*node.Op // the operations from that reply on
+	var denied []*node.Op     // the operations from the first reply that calls for a check of the login on
+	read := 0
+	err = c.roundTrip(func(b []byte) []byte { return last.appendTo(c.appendBatch(b, batch, sent)) }, func() error {
+		for read < len(batch) {
+			cmd := sent.firstCommand(batch[read:])
+			errReply, err := c.read(cmd, sent)
+			if err != nil {
+				return err
+			}
+			rest := batch[read:]
+			read += len(cmd)
+			if errReply == nil {
+				continue
+			}
+			if denied == nil && c.login.needsCheckAfter(errReply) {
+				denied = rest
+			}
+			if c.suggestsNewMaster(errReply) {
+				if fatal == nil {
+					fatal, redirected = errReply, rest
+				}
+				continue
+			}
+			adapted := c.adaptDialect(d, errReply, cmd, sent)
+			if !adapted {
+				continue
+			}
+			for _, op := range cmd {
+				if op.Kind != node.OpAcquire || !containsRelease(batch, op) {
+					again = append(again, op)
+				}
+			}
+		}
+		if fatal != nil {
+			return fatal
+		}
+		return last.read(&c.socket.values)
+	})
+	for _, op := range batch[read:] {
+		if op.Reply.Vote == quorum.Pending {
+			// If an earlier batch was redirected, so was this one.
+			rejected := op.Kind == node.OpRelease && isRedirect(err)
+			unsent := errors.Is(err, errStaleLogin)
+			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: rejected || unsent}
+		}
+	}
+	if c.mode == lockmode.BestEffort {
+		markForResend(redirected, err)
+	}
+	if c.login.history != nil {
+		c.login.record(batch)
+	}
+	if err == nil && denied != nil {
+		if err = c.checkLogin(denied[0].Key); err != nil {
+			markForResend(denied, err)
+		}
+	}
+	return again, err
+}
+
+// markForResend makes the lane resend all of ops, as if err had ended the connection before
+// their replies. A node that rejects an acquire may still answer its release, which would
+// otherwise precede the second copy of that acquire.
+func markForResend(ops []*node.Op, err error) {
+	for _, op := range ops {
+		nothing := rejectsLogin(op.Reply.Err)
+		if op.Kind == node.OpRelease {
+			nothing = nothing || op.Reply.Vote == quorum.Denied || rejectedBeforeRun(op.Reply.Err)
+		}
+		op.Reply = node.Reply{Vote: quorum.Unknown, Err: err, Nothing: nothing}
+	}
+}
+
+// rejectedEval matches the replies to an EVAL that an ACL denies, or that has been renamed.
+var rejectedEval = regexp.MustCompile("^(NOPERM .* to run the|ERR unknown command) ['`]eval['`]")
+
+// adaptDialect updates f if a different encoding could avoid the error reply in
+// refusal, and reports whether f was updated. If the node will always need that
+// encoding, adaptDialect also saves it for later batches on the connection.
+func (c *redisConn) adaptDialect(d *dialect, errReply error, cmd command, sent dialect) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	set := isSet(cmd[0])
+	switch {
+	case set && !sent.separateGet && redis.HasErrorPrefix(errReply, "syntax error"):
+		d.separateGet, c.dialect.separateGet = true, true
+	case !set && !sent.sendSource && redis.HasErrorPrefix(errReply, "NOSCRIPT"):
+		d.sendSource = true
+	case !set && !sent.perKey && spansSlots(errReply):
+		d.perKey, c.dialect.perKey = true, true
+	case !set && !sent.sendSource && rejectedEval.MatchString(errReply.Error()):
+		// The script is sent with EVAL only once, and another user may have loaded it.
+	case len(cmd) > 1 && redis.HasErrorPrefix(errReply, "NOPERM"):
+		d.perKey = true // the ACL may deny only some of the keys
+	default:
+		return false
+	}
+	return true
+}
+
+// containsRelease reports whether batch releases the key and token of acquire.
+// Such an acquire must not be resent, because it would run after its release.
+func containsRelease(batch []*node.Op, acquire *node.Op) bool {
+	return slices.ContainsFunc(batch, func(op *node.Op) bool {
+		return op.Kind == node.OpRelease && op.Key == acquire.Key && op.Token == acquire.Token
+	})
+}
