@@ -1,0 +1,71 @@
+package redisnode
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockmode"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A Binding describes the Locker that uses a node.
+type Binding struct {
+	Index     int    // position of the node in the Locker's list
+	KeyPrefix string // starts every key
+	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
+	OneSlot   bool   // Config.KeyPrefix has a hash tag
+	Mode      lockmode.Mode
+
+	AllowUnidentified bool
+	NodeTimeout       time.Duration // zero for the default
+}
+
+// Bind returns a node that reaches the same server as n, for the Locker that b
+// describes. It returns an error if that Locker cannot use n. If n was not created
+// by this package, Bind returns n.
+func Bind(n node.Node, b Binding) (node.Node, error) {
+	// Naming *redisNode here would link go-redis into programs without Redis nodes.
+	if r, ok := n.(interface {
+		bind(Binding) (node.Node, error)
+	}); ok {
+		return r.bind(b)
+	}
+	return n, nil
+}
+
+func (n *redisNode) bind(b Binding) (node.Node, error) {
+	bound := *n
+	bound.keys.prefix = b.KeyPrefix
+	bound.mode = b.Mode
+	bound.logins = new(loginHistory)
+	bound.loginWait = cmp.Or(b.NodeTimeout/4, defaultLoginWait)
+	bound.miniredis.enabled = b.AllowUnidentified || b.Mode == lockmode.BestEffort
+	bound.flagKey = bound.keys.tagKey(b.FlagKey)
+	if n.failsOver && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name
+		bound.name = fmt.Sprintf("%s-%d", viaSentinel, b.Index+1)
+	}
+	if err := bound.checkUsable(); err != nil {
+		return nil, err
+	}
+	if n.needsTag && !b.OneSlot {
+		return nil, errors.New("a cluster needs a hash tag in Config.KeyPrefix, such as {locks}:, to keep all keys in one slot " +
+			"(stop all clients before you add one); or use FromShards (shards=3 in a URL), which needs none and keeps locking during a failover")
+	}
+	if n.isShard() && !keyname.CanPrecedeTag(b.KeyPrefix) {
+		return nil, fmt.Errorf("Config.KeyPrefix is %q, but shards add their own hash tags: remove the braces, "+
+			"and stop any clients that lock in one slot first, because the two kinds do not exclude each other", b.KeyPrefix)
+	}
+	return &bound, nil
+}
+
+// checkUsable returns an error if the node must not be connected to.
+func (n *redisNode) checkUsable() error {
+	if n.unsupported == nil && n.failsOver && !n.mode.AllowsFailover() {
+		return errors.New("set Config.Strict to use Sentinel or Cluster: without it, a failover can give a lock two holders" + rediserr.OrBestEffort)
+	}
+	return n.unsupported
+}
