@@ -11,18 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// retestInterval is how long audits skip an optional command that a server has
-// rejected.
+// retestInterval is how long audits skip an optional command that a server has rejected.
 const retestInterval = 5 * time.Minute
 
-// ForAudits returns a node that reaches the same server as n and is meant for
-// repeated calls of [node.Conn.Facts]. It remembers which optional commands the
-// server rejects, so that they do not fill its ACL log, and tries them again
-// after retestInterval or a restart. Commands that locking needs are tested
-// every time, and so are the scripts; fenced says whether they include those for
-// fencing tokens.
-//
-// If n was not created by [New], ForAudits returns n.
+// ForAudits returns a node that reaches the same server as n and is meant for repeated calls of
+// [node.Conn.Facts]. It skips optional commands that the server has rejected, so that they do not
+// fill its ACL log, until retestInterval has passed or the server restarts. Commands that locking
+// needs are tested every time, and so are the scripts, including those for fencing tokens if fenced
+// is set. If n was not created by this package, ForAudits returns n.
 func ForAudits(n node.Node, fenced bool) node.Node {
 	// Naming *redisNode here would link go-redis into programs without Redis nodes.
 	if r, ok := n.(interface{ forAudits(bool) node.Node }); ok {
@@ -37,13 +33,13 @@ func (n *redisNode) forAudits(fenced bool) node.Node {
 	return a
 }
 
-// An auditNode is the result of [ForAudits].
+// An auditNode is a node for repeated audits, which remembers rejected commands. See [ForAudits].
 type auditNode struct {
 	redisNode
-	fenced bool
+	fenced bool // audits also test what fencing tokens need
 
 	mu       sync.Mutex    // guards the fields below
-	rejected rejections    // replaced, never modified
+	rejected rejections    // optional commands that audits skip; replaced, never modified
 	runID    string        // server process that rejected the commands
 	testedAt clock.Instant // when all commands were last tested
 }
@@ -90,8 +86,7 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 	return f, nil
 }
 
-// optionalRejections returns the rejected commands in f that locking does not
-// need.
+// optionalRejections returns the rejected commands in f that locking does not need.
 func optionalRejections(f *node.Facts, fenced bool) rejections {
 	optional := []string{"config|get", "client|id", "client|kill", "publish", "subscribe"}
 	if f.RunID != "" {

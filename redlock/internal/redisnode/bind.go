@@ -14,19 +14,18 @@ import (
 
 // A Binding describes the Locker that uses a node.
 type Binding struct {
-	Index     int    // position of the node in the Locker's list
-	KeyPrefix string // starts every key
-	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
-	OneSlot   bool   // Config.KeyPrefix has a hash tag
-	Mode      lockmode.Mode
+	Index     int           // position of the node in the Locker's list
+	KeyPrefix string        // Config.KeyPrefix, which starts every key
+	FlagKey   string        // exists while a fair queue has waiters, so releases can skip queues; may be empty
+	OneSlot   bool          // Config.KeyPrefix has a hash tag
+	Mode      lockmode.Mode // whether Config.Strict or Config.BestEffort is set
 
-	AllowUnidentified bool
-	NodeTimeout       time.Duration // zero for the default
+	AllowUnidentified bool          // Config.AllowUnidentified
+	NodeTimeout       time.Duration // Config.NodeTimeout; zero for the default
 }
 
-// Bind returns a node that reaches the same server as n, for the Locker that b
-// describes. It returns an error if that Locker cannot use n. If n was not created
-// by this package, Bind returns n.
+// Bind returns a copy of n that is configured for the Locker that b describes, or an error if that
+// Locker cannot use n. If n was not created by this package, Bind returns n.
 func Bind(n node.Node, b Binding) (node.Node, error) {
 	// Naming *redisNode here would link go-redis into programs without Redis nodes.
 	if r, ok := n.(interface {
@@ -62,7 +61,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 	return &bound, nil
 }
 
-// checkUsable returns an error if the node must not be connected to.
+// checkUsable returns an error if n is unsupported, or can fail over although its mode forbids it.
 func (n *redisNode) checkUsable() error {
 	if n.unsupported == nil && n.failsOver && !n.mode.AllowsFailover() {
 		return errors.New("set Config.Strict to use Sentinel or Cluster: without it, a failover can give a lock two holders" + rediserr.OrBestEffort)

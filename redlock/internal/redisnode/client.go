@@ -70,8 +70,8 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 func sentinelDialer(opts *redis.Options) dialFunc {
 	dial, spare := opts.Dialer, newSpareCalls(opts.PoolSize, opts.MaxActiveConns)
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		// Once a call connects, it has the sentinels' answer, and more calls would only burden
-		// a slow master. Despite its name, httptrace reports on every net.Dialer.
+		// Stop adding calls once one starts to connect: it has the sentinels' reply, and more would only
+		// burden a slow master. Despite its name, httptrace reports on every net.Dialer.
 		ctx, stopHedging := context.WithCancel(ctx)
 		defer stopHedging()
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { stopHedging() }})
@@ -82,8 +82,8 @@ func sentinelDialer(opts *redis.Options) dialFunc {
 	}
 }
 
-// explainClientError adds the fix, if it is known, to an error from the user's
-// client while it asks the sentinels for the master.
+// explainClientError returns err, an error of the application's client while it asked the sentinels
+// for the master, as one line that includes the fix if that is known.
 func explainClientError(err error) error {
 	if err == nil {
 		return nil
@@ -108,8 +108,8 @@ func explainClientError(err error) error {
 
 // A singleLineError replaces the text of an error.
 type singleLineError struct {
-	text string
-	err  error
+	text string // the result of Error
+	err  error  // the original error
 }
 
 func (e singleLineError) Error() string { return e.text }

@@ -42,7 +42,8 @@ func cacheOnly() context.Context {
 	return ctx
 }
 
-// cachedMembers returns the addresses in the slot map of d's client, if there is one.
+// cachedMembers returns the addresses in the cached slot map of d's client, if d has a client. It
+// also saves in d.servers the options that the client uses for them.
 func (d *directory) cachedMembers() (addrs []string) {
 	if d.client == nil {
 		return nil
@@ -63,7 +64,8 @@ func (d *directory) cachedMembers() (addrs []string) {
 	return addrs
 }
 
-// askAsClient implements directory.ask for a cluster client.
+// askAsClient asks the cluster member at addr for key's master and the cluster's members. It
+// implements directory.ask, and resolves addresses as a go-redis cluster client does.
 func askAsClient(ctx context.Context, c *redisConn, addr, key string) (master string, members memberList, err error) {
 	master, members, err = c.locateKey(ctx, addr, key, resolveAsClient)
 	if len(members) == 0 && c.isStandalone() { // a proxy may list the members of a cluster without being one
@@ -90,10 +92,10 @@ func resolveAsClient(addr, replied string) string {
 
 // memberOptions holds the options with which a cluster client connects to each address.
 type memberOptions struct {
-	cluster *redis.ClusterOptions
+	cluster *redis.ClusterOptions // the client's options, from which each member's are derived
 
-	mu     sync.Mutex // guards byAddr, and is held during calls of NewClient
-	byAddr map[string]redis.Options
+	mu     sync.Mutex               // guards byAddr, and is held during calls of NewClient
+	byAddr map[string]redis.Options // connection options by the member's address
 }
 
 // get returns the options for addr. The application's NewClient may change any of them,

@@ -30,9 +30,8 @@ func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 	return nil, connectError{err}
 }
 
-// A connectError is a failure to connect that occurred before the caller's
-// context was done. It hides context errors from errors.Is, so that a dial
-// timeout is not mistaken for the caller's own deadline.
+// A connectError is a failure to connect before the caller's context was done. It hides context
+// errors from errors.Is, so that a dial timeout is not mistaken for the caller's own deadline.
 type connectError struct{ error }
 
 func (e connectError) Is(target error) bool {
@@ -41,9 +40,8 @@ func (e connectError) Is(target error) bool {
 
 func (e connectError) As(target any) bool { return errors.As(e.error, target) }
 
-// connectOrAbandon is like connect, but returns shortly after ctx is done even
-// if a user-supplied callback is still blocked. A connection that completes
-// later is closed.
+// connectOrAbandon is like connect, but returns shortly after ctx is done even if a user-supplied
+// callback is still blocked. A connection that completes later is closed.
 func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	type result struct {
 		conn *redisConn
@@ -90,7 +88,6 @@ var errClientStalled = errors.New("the client has not reached the master yet; if
 
 var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvider or OnConnect may be ignoring its context")
 
-// maxPendingConnects limits the unfinished attempts to connect to one node. It
-// covers the attempts started during the two minutes that the operating system
-// takes to give up on an unreachable host.
+// maxPendingConnects limits the unfinished connection attempts to one node. It covers those started
+// during the two minutes that the operating system takes to give up on an unreachable host.
 const maxPendingConnects = 128

@@ -12,14 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// credentialUpdates receives rotated credentials for an open connection.
-// go-redis reauthenticates only when a connection returns to its pool, which
-// this one never does, so roundTrip sends AUTH before the next request instead.
+// credentialUpdates receives rotated credentials for an open connection. go-redis reauthenticates
+// only in its pool, which this connection never returns to, so roundTrip puts AUTH in a pipeline.
 type credentialUpdates struct {
-	mu   sync.Mutex
+	mu   sync.Mutex       // guards next
 	next auth.Credentials // not yet sent to the node; nil if there is no update
 
-	unsubscribe auth.UnsubscribeFunc
+	unsubscribe auth.UnsubscribeFunc // ends the subscription to the provider; may be nil
 }
 
 // OnNext implements [auth.CredentialsListener].
@@ -29,13 +28,11 @@ func (t *credentialUpdates) OnNext(c auth.Credentials) {
 	t.next = c
 }
 
-// OnError implements [auth.CredentialsListener]. It ignores the error: the
-// connection is usable until the node closes it, and the next attempt to
-// connect reports a provider that is still failing.
+// OnError implements [auth.CredentialsListener]. It ignores the error: the connection is usable until
+// the node closes it, and the next connection attempt reports a provider that still fails.
 func (t *credentialUpdates) OnError(error) {}
 
-// take returns and clears the pending credentials. It returns nil if there are
-// none.
+// take returns and clears the pending credentials, or returns nil if there are none.
 func (t *credentialUpdates) take() auth.Credentials {
 	t.mu.Lock()
 	defer t.mu.Unlock()

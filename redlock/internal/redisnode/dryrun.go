@@ -33,11 +33,11 @@ var dryRunWrapper = sync.OnceValues(func() (before, after string) {
 
 // A dryRun describes calls of a script that change no key. See dryrun.lua.
 type dryRun struct {
-	name   string // key in node.Facts.RefusedScripts
-	source string
-	keys   []string
-	values []any   // for each key, the value that it seems to hold, or ""
-	calls  [][]any // the ARGV of each call
+	name   string   // key in node.Facts.RefusedScripts
+	source string   // the script's Lua source
+	keys   []string // the script's KEYS
+	values []any    // for each key, the value that the script sees in it, or "" for none
+	calls  [][]any  // the ARGV of each call
 }
 
 // queue adds the dry run to pipe.
@@ -74,9 +74,9 @@ func lockDryRuns(key string, fenced bool) []dryRun {
 		dryRun{"swap", swapSource, keys, held, [][]any{append([]any{"next", dryTTL, dryToken}, counterTTL...)}})
 }
 
-// fairDryRuns returns dry runs of fair.lua on key. In the first, a reader comes and
-// goes, and a waiter joins the queue. In the second, a release notifies a waiter.
-// Neither names the flag, which is a key in use.
+// fairDryRuns returns dry runs of fair.lua on key. In queue, a reader acquires, extends and releases,
+// and a waiter joins the fair queue. In notify, a release notifies a waiter. Neither passes
+// Binding.FlagKey, because a dry run's keys must not exist.
 func fairDryRuns(key string) (queue, notify dryRun) {
 	call := func(action, waiter string) []any {
 		return []any{dryToken, dryTTL, waiter, "", roster.Waiter{}.Flags(), 1, "false", "", action}
@@ -88,8 +88,8 @@ func fairDryRuns(key string) (queue, notify dryRun) {
 		dryRun{"notify", source, keys, []any{dryToken}, [][]any{join, {dryToken, "", "release"}}}
 }
 
-// canTryScripts reports whether f leaves open if the scripts work. Otherwise dry runs
-// would only fill the server's ACL log.
+// canTryScripts reports whether dry runs could succeed: f shows no rejection of writes, the key or a
+// command that they use. Dry runs that must fail would only fill the server's ACL log.
 func canTryScripts(f *node.Facts, fenced bool) bool {
 	// A dry run is sent with EVAL, and needs neither GET nor PING.
 	needed := func(command string) bool { return command != "evalsha" && command != "get" && command != "ping" }

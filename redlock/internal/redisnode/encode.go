@@ -15,8 +15,8 @@ type dialect struct {
 	sendSource  bool // use EVAL instead of EVALSHA, because the script is not cached
 }
 
-// A command is a group of operations encoded as one Redis command, or as several
-// for OpInspect, a plain SET and a waiter's acquire.
+// A command is a group of operations encoded as one Redis command. An OpInspect, a SET with
+// dialect.separateGet, and an acquire that fair.lua prepares each take several.
 type command []*node.Op
 
 // firstCommand returns the operations that form the first command of batch.
@@ -27,8 +27,7 @@ func (d dialect) firstCommand(batch []*node.Op) command {
 	return sameKindPrefix(batch)
 }
 
-// isSet reports whether op is sent as a SET. All other operations except
-// OpInspect use scripts.
+// isSet reports whether op is sent as a SET. All other operations except OpInspect use scripts.
 func isSet(op *node.Op) bool { return op.Kind == node.OpAcquire && op.Counter == "" && !op.Shared }
 
 // appendBatch appends the commands for batch to b. c.writing must be held.
@@ -83,7 +82,7 @@ func appendInspect(b []byte, key string) []byte {
 }
 
 // appendSet appends the SET command for an acquire. It requests the current
-// holder with the GET option or, if plain is set, with a separate GET.
+// holder with the GET option or, if separateGet is set, with a separate GET.
 func appendSet(b []byte, op *node.Op, separateGet bool) []byte {
 	if separateGet {
 		b = append(b, "*6\r\n$3\r\nset\r\n"...)

@@ -22,8 +22,8 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 	return c.queryFacts(ctx, c.keys.tagKey(key), clk, nil)
 }
 
-// queryFacts is like Facts, but reports the commands in known as rejected
-// without sending them. key is the name on the node.
+// queryFacts implements Facts, but reports the commands in known as rejected without sending them.
+// key must already have a shard's hash tag.
 func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
 	c.clientMu.Lock()
 	defer c.clientMu.Unlock()
@@ -124,7 +124,7 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 }
 
 // parseClusterInfo returns the fields of a reply to CLUSTER INFO. While the cluster is down, it takes
-// cluster_size from CLUSTER SLOTS if it can, because a master counts the shards only 2 s after its start.
+// cluster_size from CLUSTER SLOTS if it can: a master counts the shards only 2 s after its start.
 func (c *redisConn) parseClusterInfo(ctx context.Context, reply string) (map[string]string, error) {
 	fields := parseInfo(reply)
 	if fields["cluster_state"] != "fail" {
@@ -145,8 +145,8 @@ func (c *redisConn) parseClusterInfo(ctx context.Context, reply string) (map[str
 	return fields, err
 }
 
-// queryAbsentReplicas records in f whether the master of a cluster's only shard may be cut
-// off from all its replicas. The other members may also be masters without slots.
+// queryAbsentReplicas records in f whether the master of a cluster's only shard may be cut off from
+// all its replicas. It needs CLUSTER NODES, because the other members may be masters without slots.
 func (c *redisConn) queryAbsentReplicas(ctx context.Context, f *node.Facts) error {
 	unclear := f.ClusterShards == 1 && f.ClusterNodes > 1 && f.Replicas == 0 && !c.peer.Replica
 	if !unclear || c.mode != lockmode.Strict {
@@ -175,9 +175,8 @@ func listsOwnReplica(members string) bool {
 	return true // unknown
 }
 
-// readConfig fills in f from the results of CONFIG GET. For appendonly, INFO
-// takes precedence because it reports the actual rather than the configured
-// state.
+// readConfig fills in f from the results of CONFIG GET. For appendonly, INFO takes precedence,
+// because it reports the actual rather than the configured state.
 func readConfig(f *node.Facts, set map[string]string) {
 	p := &f.Persistence
 	if p.AppendOnly == "" {
@@ -195,8 +194,7 @@ func readConfig(f *node.Facts, set map[string]string) {
 	}
 }
 
-// recordRejection records command in f if r shows that it is denied or
-// unknown.
+// recordRejection records command in f if r shows that it is denied or unknown.
 func recordRejection(f *node.Facts, command string, r rediserr.Kind) {
 	rejected := r == rediserr.Command || r == rediserr.Unknown
 	if !rejected || slices.Contains(f.Refused, command) {
@@ -212,9 +210,8 @@ func recordRejection(f *node.Facts, command string, r rediserr.Kind) {
 // likely to be free of delays.
 const timeSamples = 5
 
-// queryTime measures the round-trip time and the node's clock offset, using the
-// fastest sample. If the node rejects TIME, it measures only the round trip,
-// with PTTL on key.
+// queryTime records in f the round-trip time and the node's clock offset, using the fastest sample.
+// If the node rejects TIME, it measures only the round trip, with PTTL on key.
 func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, known rejections, f *node.Facts) error {
 	recordRejection(f, "time", known["time"])
 	best := time.Duration(math.MaxInt64)
@@ -244,9 +241,8 @@ func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, 
 	return nil
 }
 
-// clockFacts estimates a node's clock offset from the send time, duration and
-// result of a TIME call. The node read its clock at some point during the call,
-// so the error is at most half the duration.
+// clockFacts estimates a node's clock offset from the send time, duration and result of a TIME call.
+// The node read its clock during the call, so the error is at most half the duration.
 func clockFacts(sent time.Time, took time.Duration, nodeTime time.Time) *node.ClockFacts {
 	return &node.ClockFacts{
 		AheadMS:  toMillis(nodeTime.Sub(sent.Add(took / 2))),

@@ -37,8 +37,7 @@ var fairScript = sync.OnceValue(func() Script {
 // CanQueue implements [node.FairNode].
 func (*redisNode) CanQueue() bool { return true }
 
-// fairAction returns the action of fair.lua for op, or "" if op does not need that
-// script.
+// fairAction returns the action of fair.lua for op, or "" if op does not need that script.
 func fairAction(op *node.Op) string {
 	switch {
 	case op.Kind == node.OpRelease && op.Waiter != nil:
@@ -60,13 +59,13 @@ func fairAction(op *node.Op) string {
 // runsAlone reports whether op cannot share a script call with other operations.
 func runsAlone(op *node.Op) bool { return op.Shared || op.Restore || op.Waiter != nil }
 
-// precedesAcquire reports whether op's call of fair.lua is followed by the usual
-// command of an exclusive acquire.
+// precedesAcquire reports whether op is an exclusive acquire that takes two commands: a call of
+// fair.lua, which prepares the key, and then the usual SET or acquire script.
 func precedesAcquire(op *node.Op) bool {
 	return op.Kind == node.OpAcquire && !op.Shared && (op.Restore || op.Waiter != nil)
 }
 
-// appendFairCall appends the call of fair.lua for p. c.writing must be held.
+// appendFairCall appends the call of fair.lua for cmd. c.writing must be held.
 func (c *redisConn) appendFairCall(b []byte, cmd command, action string, sendSource bool) []byte {
 	args := len(cmd)
 	if runsAlone(cmd[0]) {
@@ -98,8 +97,9 @@ func (c *redisConn) appendFairCall(b []byte, cmd command, action string, sendSou
 	return appendBulkString(appendBulkString(b, c.flagKey), action)
 }
 
-// readQueued reads the replies to an acquire that fair.lua has prepared. The lock
-// does not depend on the queue, so an error of that script is not reported.
+// readQueued reads the two replies to an exclusive acquire: fair.lua's, with the waiter's position,
+// and the acquire's own. The lock does not depend on the fair queue, so it ignores the script's
+// error.
 func (c *redisConn) readQueued(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	v, err := r.readReply()
@@ -122,7 +122,7 @@ func (c *redisConn) readQueued(cmd command, sent dialect) (errReply, err error) 
 	return errReply, err
 }
 
-// readPosition reads the two numbers that start fair.lua's reply to an acquire.
+// readPosition reads a waiter's Ticket and Ahead, which start fair.lua's reply to an acquire.
 func (r *respReader) readPosition() (node.Reply, error) {
 	var numbers [2]int64
 	for i := range numbers {
@@ -174,8 +174,8 @@ func parseHolder(op *node.Op, value []byte) node.Token {
 	return node.Token(value)
 }
 
-// readListing completes the reply to an inspection with the key's readers and, if
-// op.Fair is set, reads its queue.
+// readListing completes the reply to an inspection with the key's readers. If op.Fair is set, it also
+// reads the replies that list the waiters in the key's fair queue.
 func (r *respReader) readListing(op *node.Op) error {
 	var l node.Listing
 	readers := parseRoster(roster.ReadersHeader, op.Reply)
@@ -205,7 +205,7 @@ func (r *respReader) readListing(op *node.Op) error {
 	return nil
 }
 
-// parseRoster returns the roster in the reply to an inspection, or an empty one.
+// parseRoster returns the list of readers or waiters in an inspection's reply, or an empty one.
 func parseRoster(header string, reply node.Reply) (r roster.Roster) {
 	if reply.Remaining > 0 {
 		r, _ = roster.Parse(header, string(reply.Holder), reply.Remaining.Milliseconds())

@@ -19,14 +19,14 @@ const failoverAddr = "FailoverClient"
 // A group describes a node whose master can be replaced. Each connection looks up
 // the master again, and ends when that server stops accepting writes.
 type group struct {
-	name        string // if empty, the node is named after its address
-	fromURL     bool
-	failsOver   bool   // the Locker's mode must allow failover
-	needsTag    bool   // the keys must share a cluster slot
-	unsupported error  // why the node can never be used
-	loginFix    string // where the master's credentials belong, if that is not obvious
+	name        string // the node's name; if empty, it is named after its address
+	fromURL     bool   // the node was created from a URL, not from the application's client
+	failsOver   bool   // the master can be replaced, so the Locker's mode must allow failover
+	needsTag    bool   // Config.KeyPrefix needs a hash tag, to keep all keys in one hash slot
+	unsupported error  // why the node can never be used, or nil
+	loginFix    string // advice for authentication errors: where the master's credentials belong
 
-	directory *directory // where findMaster looks; nil if it asks a client
+	directory *directory // the servers that findMaster queries; nil if a client does the lookup
 
 	// findMaster returns the options for a connection to the current master. If it
 	// is nil, the node's own options lead there.

@@ -17,8 +17,8 @@ func (c *redisConn) healthCommand() []string {
 	return []string{"info", "replication"}
 }
 
-// Nudge sends a health check and discards its reply. The connection is in use, and must not
-// end over a command that its operations do not need.
+// Nudge sends a health check, so that TCP retransmits lost data early. It ignores even an error
+// reply: the connection is in use, and must not end over a command that its operations do not need.
 func (c *redisConn) Nudge(context.Context) error {
 	return c.roundTrip(func(b []byte) []byte {
 		return appendCommand(b, c.healthCommand()...)
@@ -75,8 +75,8 @@ func (c *redisConn) ping(last *probe) (denied bool, err error) {
 	return denied, err
 }
 
-// checkReplication returns an error if the server, which now describes itself as is, has been a
-// replica since the handshake.
+// checkReplication returns an error if current, the server's latest description, shows that its role
+// has changed since the handshake, even temporarily.
 func (c *redisConn) checkReplication(current node.Peer) error {
 	// A promoted master's ReplicationID becomes empty when it frees its backlog.
 	replaced := current.ReplicationID != "" && current.ReplicationID != c.peer.ReplicationID

@@ -16,8 +16,8 @@ const maxHedgedCalls = 16
 // spareCalls is a semaphore for the calls that hedge makes besides the first.
 type spareCalls chan struct{}
 
-// newSpareCalls returns as many spare calls as fit in a client's pool. More would wait
-// for a connection, or fail.
+// newSpareCalls returns a semaphore that admits as many additional calls as fit in a client's pool.
+// More would wait for a connection, or fail.
 func newSpareCalls(poolSize, maxActiveConns int) spareCalls {
 	calls := min(poolSize, maxHedgedCalls)
 	if maxActiveConns > 0 {
@@ -26,17 +26,16 @@ func newSpareCalls(poolSize, maxActiveConns int) spareCalls {
 	return make(spareCalls, max(calls-1, 0))
 }
 
-// hedge returns the first result of ask, a lookup by the application's client, and passes
-// later values to discard. While it waits and ctx is not done, it doubles the number of
-// calls after pauses that double too. Each call occupies one of the client's pooled
-// connections, so if those were dropped silently, a later call opens a new one.
+// hedge returns the first result of ask, a lookup by the application's client, and passes later
+// values to discard. While it waits and ctx is not done, it doubles the number of concurrent calls,
+// after pauses that double too. Each call occupies one of the client's pooled connections, so if
+// those were dropped silently, a later call opens a new one.
 //
-// The calls do not end with ctx. go-redis abandons an unresponsive sentinel only if its
-// own timeouts expire first, and would otherwise ask the same one forever. Connect still
-// returns on time.
+// The calls do not end with ctx, although Connect still returns on time. go-redis abandons an
+// unresponsive sentinel only if its own timeouts expire first, and would otherwise ask it forever.
 //
-// Nor do they end with the Locker. A canceled call makes go-redis close even a healthy
-// sentinel's connection, so the application would miss the next failover and lose writes.
+// Nor do they end with the Locker. A canceled call makes go-redis close even a healthy sentinel's
+// connection, so the application would miss the next failover and lose writes.
 func hedge[T any](ctx context.Context, spare spareCalls, ask func(context.Context) (T, error), discard func(T)) (T, error) {
 	type result struct {
 		value T

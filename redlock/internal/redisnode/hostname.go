@@ -20,25 +20,24 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A host name can move to a new server while the old one stays up. New processes then
-// lock on the new server, so running ones must follow. With Config.Strict or
-// Config.BestEffort, a connection that carries locks therefore repeats the lookup, and
-// ends once the name leads to another master. The lane then reconnects as after any
-// failover, and Fair's subscription follows the lane.
+// A host name can move to a new server while the old one stays up. New processes then lock on the new
+// server, so running ones must follow. With Config.Strict or Config.BestEffort, a lane's connection
+// therefore repeats the DNS lookup, and ends once the name leads to another master. The lane then
+// reconnects as after any failover, and Fair's subscription follows the lane.
 //
-// This is a safety net, not a way to migrate. It misses the names of sentinels and seeds,
-// and protects locks only if DNS caches expire in time; see docs/servers.md.
+// This is a safety net, not a way to migrate. It misses the names of sentinels and seeds, and
+// protects locks only if DNS caches expire in time; see docs/servers.md.
 
-// lookupInterval is the time between lookups. It adds to the overlap of two masters.
+// lookupInterval is the time between DNS lookups. It adds to the time that both masters are in use.
 var lookupInterval = 2 * time.Second
 
-// A dialTrace records the last lookup of a dialer that passes its context to package net.
+// A dialTrace records the last DNS lookup of a dialer that passes its context to package net.
 type dialTrace struct {
-	mu      sync.Mutex // guards the fields below
-	host    string
-	addrs   []netip.Addr // the answers since host's lookup began
-	pending int          // unfinished lookups
-	mixed   bool         // addrs may include the answer for another name
+	mu      sync.Mutex   // guards the fields below
+	host    string       // the name in the latest DNS lookup
+	addrs   []netip.Addr // the addresses that DNS has returned since the lookup of host began
+	pending int          // number of unfinished DNS lookups
+	mixed   bool         // lookups overlapped, so addrs may include those of another name
 }
 
 // attach returns a context whose lookups t records. Despite its name, httptrace is the
@@ -91,19 +90,19 @@ func remoteAddr(socket net.Conn) netip.AddrPort {
 
 func normalizeIP(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
-// A hostWatch repeats the lookup of one connection's host name.
+// A hostWatch repeats the DNS lookup of a connection's host name, to detect a move to another server.
 type hostWatch struct {
-	node *redisNode
-	conn *redisConn
-	host string
+	node *redisNode // opens the connections that confirm a move
+	conn *redisConn // the watched connection
+	host string     // the name that is looked up
 
-	ctx    context.Context // canceled when the connection is closed, or with a *movedError
-	cancel context.CancelCauseFunc
+	ctx    context.Context         // canceled when the connection is closed, or with a *movedError
+	cancel context.CancelCauseFunc // cancels ctx
 
 	// Only run uses the fields below.
-	reported         bool         // the failure of the current move has been reported
-	resolvedToServer bool         // an answer has had the connection's address, so it is not a tunnel's
-	serverAddrs      []netip.Addr // addresses that lead to the connection's server, starting with its own
+	reported         bool         // onFailedMove has been called for the current move
+	resolvedToServer bool         // DNS has returned the server's address, so that is not a tunnel's
+	serverAddrs      []netip.Addr // addresses of conn's server, starting with the one that conn uses
 }
 
 // newHostWatch adds a watch to c, whose dialer t has traced. It returns nil if c needs none.
@@ -122,7 +121,7 @@ func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
 	return w
 }
 
-// foundMove returns the move that w has found, or nil. w may be nil.
+// foundMove returns the host name's move if w has confirmed one, and otherwise nil. w may be nil.
 func (w *hostWatch) foundMove() *movedError {
 	if w == nil || w.ctx.Err() == nil {
 		return nil
@@ -131,10 +130,11 @@ func (w *hostWatch) foundMove() *movedError {
 	return moved
 }
 
+// run looks up the name every lookupInterval, until ctx is done or it cancels w.ctx with a move.
 func (w *hostWatch) run(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { w.cancel(nil) })()
 	if !w.resolvedToServer {
-		w.nameLeftServer() // the first answer must precede the move
+		w.nameLeftServer() // set resolvedToServer now, before the name can move
 	}
 	for {
 		select {
@@ -152,8 +152,8 @@ func (w *hostWatch) run(ctx context.Context) {
 	}
 }
 
-// nameLeftServer looks up the name, and reports whether the answer has lost every address of
-// the connection's server. If the lookup fails, it returns false.
+// nameLeftServer looks up the host name, and reports whether it once resolved to the connection's
+// server but no longer does. If the lookup fails, it returns false.
 func (w *hostWatch) nameLeftServer() bool {
 	ctx, cancel := context.WithTimeout(w.ctx, w.node.opts.DialTimeout)
 	defer cancel()
@@ -168,9 +168,8 @@ func (w *hostWatch) nameLeftServer() bool {
 	return w.resolvedToServer
 }
 
-// confirmMove connects as a new process would. It returns nil unless that reaches a
-// master that may differ from the connection's server, and reports it if that reaches no
-// master at all.
+// confirmMove connects as a new process would, and returns the move if that reaches a master that may
+// differ from the connection's server. If it reaches no master, it calls reportFailure.
 func (w *hostWatch) confirmMove() *movedError {
 	conn, err := w.node.Connect(w.ctx, w.conn.limit)
 	if err != nil {
@@ -196,8 +195,8 @@ func (w *hostWatch) confirmMove() *movedError {
 	return &movedError{host: w.host, from: w.serverAddrs[0], to: to, replaced: identified}
 }
 
-// reportFailure reports that cause keeps the connection from following its name. It does
-// so once, until the name has returned to the connection's server.
+// reportFailure tells onFailedMove that cause keeps the connection from following its host name. It
+// does so only once, until the name resolves to the connection's server again.
 func (w *hostWatch) reportFailure(cause error) {
 	if !w.reported && w.ctx.Err() == nil && w.node.onFailedMove != nil {
 		w.reported = true
@@ -210,14 +209,14 @@ func (w *hostWatch) reportFailure(cause error) {
 // report must not block. OnFailedMove must be called after [Bind], and before the node is used.
 func (n *redisNode) OnFailedMove(report func(error)) { n.onFailedMove = report }
 
-// hasOwnRunID reports whether p.RunID tells p's process from others.
+// hasOwnRunID reports whether p.RunID identifies a server process, and is not missing or a proxy's.
 func hasOwnRunID(p node.Peer) bool { return p.RunID != "" && !p.Proxied }
 
 // A movedError ends a connection whose host name leads elsewhere.
 type movedError struct {
-	host     string
-	from, to netip.Addr
-	replaced bool // the server is known to be another one
+	host     string     // the name that has moved
+	from, to netip.Addr // the connection's address, and the one that the name leads to now
+	replaced bool       // run IDs prove that the new address leads to another server
 }
 
 func (e *movedError) Error() string {
@@ -227,13 +226,13 @@ func (e *movedError) Error() string {
 //go:embed retire.lua
 var retireSource string
 
-// closeAfterMove ends the connection after the replies to earlier requests, and sets those of the
-// unsent batch to Unknown. It returns the connection's error.
+// closeAfterMove ends a connection whose host name has moved, after the replies to earlier pipelines.
+// It sets the replies of the unsent batch to Unknown, and returns the connection's error.
 //
-// With Config.Strict, it also invalidates the marker of a server that was replaced. That
-// stops the grants to processes that have not moved yet, and makes even a new process
-// quarantine the server if the name moves back. leave does not wait for the reply, because
-// the old server may hang, and a failure changes nothing.
+// With Config.Strict, it also invalidates the marker of a server that was replaced. That stops the
+// grants to processes that have not moved yet, and makes even a new process quarantine the server if
+// the name moves back. It does not wait for that reply: the old server may hang, and a failure
+// changes nothing.
 func (c *redisConn) closeAfterMove(moved *movedError, batch []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
 		if c.mode == lockmode.Strict && moved.replaced {

@@ -34,7 +34,7 @@ func (c *redisConn) Idle(ctx context.Context) error {
 	return net.ErrClosed // Close has stopped the watch
 }
 
-// waitForFailure is like Idle, but ignores the host name.
+// waitForFailure returns the socket's error once it fails, or nil once ctx is done.
 func (c *redisConn) waitForFailure(ctx context.Context) error {
 	var err error
 	if c.socket.SetReadDeadline(time.Time{}) == nil { // without deadlines, the read could not be interrupted

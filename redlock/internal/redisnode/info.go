@@ -61,10 +61,10 @@ func evictionPolicy(info map[string]string) (policy string, unknown bool) {
 	return policy, false
 }
 
-// isProxied reports whether info may describe an endpoint instead of a process.
-// ElastiCache Serverless always has the run_id 0. Redis Enterprise has one that lasts
-// for years, but omits the fields that only a process can have. Envoy reports one shard's
-// run_id and the sum of their maxmemory, but no role.
+// isProxied reports whether info may describe a proxy's endpoint instead of a server process.
+// ElastiCache Serverless always has the run_id 0. Redis Enterprise has one that lasts for years, but
+// omits the fields that only a process can have. Envoy reports one shard's run_id and the sum of
+// their maxmemory, but no role.
 func isProxied(info map[string]string) bool {
 	if info["run_id"] == "0" {
 		return true
@@ -141,9 +141,8 @@ func readInfo(f *node.Facts, info map[string]string) {
 	}
 }
 
-// isLoading reports whether the server is still loading its data. The rest of info is
-// provisional then: aof_enabled is 0 while the append-only file is read, and the
-// replication IDs have not been restored.
+// isLoading reports whether the server is still loading its data. The rest of info is provisional
+// then: aof_enabled is 0 while the append-only file is read, and replication IDs are not restored.
 func isLoading(info map[string]string) bool { return info["loading"] == "1" }
 
 // A loadingError reports that a node is loading its data. It wraps the reply that the
@@ -154,8 +153,7 @@ func (e loadingError) Error() string { return e.Unwrap().Error() }
 
 func (loadingError) Unwrap() error { return rediserr.Error("LOADING the node is loading its data") }
 
-// LoadingFacts returns what is known of a node if err shows that it is loading its
-// data, and nil otherwise.
+// LoadingFacts returns what is known of a node if err shows that it is loading its data, or nil.
 func LoadingFacts(err error) *node.Facts {
 	loading, ok := errors.AsType[loadingError](err)
 	if !ok {

@@ -17,17 +17,21 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// A server need not disconnect a client whose credentials have expired or whose user has been
-// reset. The connection must then be replaced, so that a CredentialsProvider is asked again.
-// It is kept while it can renew and release locks. It is also kept until a new login works,
-// because its user's rights may return. A user that can run scripts may still lack the lock's
-// keys or write commands, so a new login is also tried on recent keys. Not every fault shows in a
-// trial, and a reconnect has none, so a later connection stays in doubt until it has released a lock.
+// A server need not disconnect a client whose credentials have expired or whose user has been reset.
+// The connection must then be replaced, so that a CredentialsProvider is asked again.
+//
+// After a denial, a login check therefore opens a trial connection, and ends the old one only if the
+// new login is better. The old one stays while it can renew and release locks. It also stays until a
+// new login works, because its user's rights may return. A user that can run scripts may still lack
+// the lock's keys or write commands, so the trial includes recent keys.
+//
+// A trial does not reveal every missing right, and an ordinary reconnect has no trial. A later
+// connection is therefore unproven until it has released a lock: any ACL denial prompts a check.
 
 // errStaleLogin ends a connection so that the next one logs in with new credentials.
 var errStaleLogin = errors.New("credentials no longer work")
 
-// loginCheckInterval is how long a login is kept before it is checked, and between two checks.
+// loginCheckInterval is the least time before a connection's first login check, and between two.
 const loginCheckInterval = time.Second
 
 // deniedLockCommand matches an ACL's denial of a command that every lock needs.
@@ -47,31 +51,33 @@ var aclDenial = regexp.MustCompile(`^NOPERM |ACL failure in script|user executin
 
 func isACLDenial(err error) bool { return aclDenial.MatchString(err.Error()) }
 
-// defaultLoginWait is too short for a lane to take a reply as overdue.
+// defaultLoginWait is loginChecks.wait by default. It is too short to make a reply overdue.
 const defaultLoginWait = 20 * time.Millisecond
 
-// loginChecks is the state of a connection's checks of its login. It is zero if there are none.
+// loginChecks is the state with which a connection tests, after a denial, whether a new login would
+// have rights that it lacks. It is zero if a new login cannot differ.
 type loginChecks struct {
-	pending     chan loginCheck
-	wait        time.Duration // how long a denied batch may take, including its round trip
-	hasProvider bool          // otherwise the login comes from OnConnect
-	history     *loginHistory
-	unproven    atomic.Bool // any denial by an ACL requests a check
-	lackedKeys  atomic.Bool // the latest check found a login that lacks only the keys
+	pending     chan loginCheck // passes a check to the watch; nil if there is no watch
+	wait        time.Duration   // how long a denied batch may take, including its round trip and check
+	hasProvider bool            // the login comes from a CredentialsProvider, rather than OnConnect
+	history     *loginHistory   // the node's recent writes, whose keys a new login is tried on
+	unproven    atomic.Bool     // the user may be new and has released no lock, so any ACL denial is checked
+	lackedKeys  atomic.Bool     // the latest check rejected a new login only for lack of access to keys
 
 	mu     sync.Mutex // guards latest
-	latest loginCheck
+	latest loginCheck // the running or most recent check
 }
 
+// A loginCheck is one test of whether a new login has rights that a connection lacks.
 type loginCheck struct {
-	key   string
+	key   string // key of the denied operation; empty for a health check
 	began time.Time
-	early bool // it began within loginCheckInterval of the previous check
-	done  chan struct{}
+	early bool          // it began within loginCheckInterval of the previous check
+	done  chan struct{} // closed when the check has ended
 }
 
-// watchLogin makes c run the checks that checkLogin requests, if a new login to n could differ.
-// A check ends the connection with errStaleLogin if findBetterLogin succeeds.
+// watchLogin adds the watch that runs c's login checks, if a new login to n could differ from c's. A
+// check ends the connection with errStaleLogin if findBetterLogin succeeds.
 func (c *redisConn) watchLogin(n *redisNode) {
 	c.login.hasProvider = c.opts.CredentialsProvider != nil || c.opts.CredentialsProviderContext != nil
 	c.login.unproven.Store(n.logins.userMayChange.Load())
@@ -100,14 +106,14 @@ func (c *redisConn) watchLogin(n *redisNode) {
 	})
 }
 
-// mayMissHookUserReset reports whether OnConnect may have logged in a user whose reset a health
-// check would tolerate, because it cannot use INFO.
+// mayMissHookUserReset reports whether c needs login checks because OnConnect may have logged in a
+// user whose reset would go unnoticed. Without INFO, health checks use PING and tolerate its denial.
 func (c *redisConn) mayMissHookUserReset() bool {
 	isDirect := c.peer.ID != 0 || aclDenial.MatchString(c.peer.Untold) // behind a proxy, a check could reach a hung shard
 	return c.opts.OnConnect != nil && c.peer.RunID == "" && isDirect
 }
 
-// needsCheckAfter reports whether the error reply to an operation calls for a check.
+// needsCheckAfter reports whether errReply, the reply to an operation, calls for a login check.
 func (l *loginChecks) needsCheckAfter(errReply error) bool {
 	if l.unproven.Load() && isACLDenial(errReply) {
 		return true
@@ -115,8 +121,8 @@ func (l *loginChecks) needsCheckAfter(errReply error) bool {
 	return l.hasProvider && rejectsLogin(errReply)
 }
 
-// findBetterLogin reports whether a new login to n has a right that c needs but lacks, and
-// returns the reason. key is that of the denied operation, or empty for a health check.
+// findBetterLogin reports whether c should be replaced because a new login to n has a right that c
+// needs but lacks, and why. key is that of the denied operation, or empty for a health check.
 func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key string) (reason error, found bool) {
 	c.login.lackedKeys.Store(false)
 	quietSince := time.Now().Add(-loginCheckInterval)
@@ -139,18 +145,19 @@ func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key strin
 	if ownDenial == nil {
 		return errors.New("an ACL denied an operation"), keepsKey && trial.maySet(key)
 	}
-	if !c.login.hasProvider { // a busy connection might never leave a user that lacks some keys
+	if !c.login.hasProvider { // require all granted keys: while busy, a user that lacks some may never be replaced
 		return ownDenial, trial.maySetAll(w.granted)
 	}
-	// The application may have stopped locking, or changed its keys along with its user.
+	// Also accept a login that cannot set the last granted key: the application may have stopped
+	// locking, or changed its keys along with its user.
 	onlyInspects := key != "" && w.lastSent.Before(quietSince) && trial.mayRun("pttl", key)
 	found = keepsKey || onlyInspects || slices.ContainsFunc(w.keys, trial.maySet)
 	c.login.lackedKeys.Store(!found)
 	return ownDenial, found
 }
 
-// tryOwnLogin returns the server's reply if that rejects c's login. It drops other errors,
-// which have ended the connection.
+// tryOwnLogin sends a harmless command on c, and returns the reply if that rejects c's login. It
+// drops I/O errors, which have already ended the connection.
 func (c *redisConn) tryOwnLogin(key string) (denial error) {
 	if c.login.hasProvider {
 		denial, _ = c.tryScript(key)
@@ -160,8 +167,9 @@ func (c *redisConn) tryOwnLogin(key string) (denial error) {
 	return denial
 }
 
-// denialSeemsUnintended reports whether c is in doubt, and the denial of key may not be intended. A user
-// that lacks key, but may set those that were granted, is taken to be limited on purpose.
+// denialSeemsUnintended reports whether an ACL's denial of key is a reason to try a new login,
+// although c's own still works. That requires c to be unproven. A user that lacks key, but may set
+// all recently granted keys, is taken to be limited on purpose.
 func (c *redisConn) denialSeemsUnintended(key string, w writeHistory) bool {
 	if key == "" || len(w.keys) == 0 || !c.login.unproven.Load() {
 		return false
@@ -169,8 +177,8 @@ func (c *redisConn) denialSeemsUnintended(key string, w writeHistory) bool {
 	return len(w.granted) == 0 || !c.maySetAll(w.granted) || c.maySet(key)
 }
 
-// startIfDue starts a check if one is due, and reports whether it did. If a new login lacked only
-// the keys, one more check is due at once for another key.
+// startIfDue starts a login check and returns true, unless one is running or began within
+// loginCheckInterval. If a new login lacked only keys, one check for another key may start early.
 func (l *loginChecks) startIfDue(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,8 +195,8 @@ func (l *loginChecks) startIfDue(key string) bool {
 	return true
 }
 
-// checkLogin requests a check for a denied batch. It waits briefly, and returns an error if the
-// login has proved stale, so that the batch is resent. A slower check helps only later batches.
+// checkLogin starts a login check for a denied batch, if one is due, and waits briefly. It returns an
+// error if the login proved stale, so that the batch is resent. A slower check helps later batches.
 func (c *redisConn) checkLogin(key string) error {
 	if !c.login.startIfDue(key) {
 		return nil
@@ -227,17 +235,19 @@ func (c *redisConn) maySetAll(keys recentKeys) bool {
 	return !slices.ContainsFunc(keys, func(key string) bool { return !c.maySet(key) })
 }
 
+// mayRun sends the command args, and reports whether it got a reply other than an ACL's denial.
 func (c *redisConn) mayRun(args ...string) bool {
 	denial, err := c.tryCommand(isACLDenial, args...)
 	return denial == nil && err == nil
 }
 
-// tryScript calls a script that does not exist, and returns the reply as denial if that rejects
-// the login. key lets a proxy route the call.
+// tryScript tests whether c's user may run scripts, by calling one that does not exist. It returns
+// the reply as denial if that rejects the login. key lets a proxy route the call.
 func (c *redisConn) tryScript(key string) (denial, err error) {
 	return c.tryCommand(rejectsLogin, "evalsha", strings.Repeat("0", 40), "1", key)
 }
 
+// tryCommand sends the command args, and returns its error reply as denial if isDenial accepts it.
 func (c *redisConn) tryCommand(isDenial func(error) bool, args ...string) (denial, err error) {
 	err = c.roundTrip(func(b []byte) []byte {
 		return appendCommand(b, args...)
@@ -254,8 +264,8 @@ func (c *redisConn) tryCommand(isDenial func(error) bool, args ...string) (denia
 	return denial, err
 }
 
-// closeAfterReplies ends the connection once all requests that were sent have their replies, so
-// that no outcome is uncertain. Later requests fail unsent.
+// closeAfterReplies ends the connection once all pipelines that were sent have their replies, so
+// that no outcome is uncertain. Later pipelines fail unsent.
 func (c *redisConn) closeAfterReplies(why error) {
 	c.writing.Lock()
 	c.writeErr = cmp.Or(c.writeErr, why)

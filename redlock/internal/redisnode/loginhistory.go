@@ -12,24 +12,24 @@ import (
 
 // A loginHistory is what a node remembers across connections to check their logins.
 type loginHistory struct {
-	userMayChange atomic.Bool // a new connection is in doubt
+	userMayChange atomic.Bool // a new connection may get another user, and so starts as unproven
 
-	mu     sync.Mutex // guards writes
-	writes writeHistory
+	mu     sync.Mutex   // guards writes
+	writes writeHistory // recent operations on any of the node's connections
 }
 
-// A writeHistory describes the operations on locks that a node has been sent, other than inspections.
+// A writeHistory describes the recent operations that a node has been sent, other than inspections.
 type writeHistory struct {
-	keys        recentKeys // whether granted or not
-	granted     recentKeys
-	lastGranted string
-	lastSent    time.Time
+	keys        recentKeys // keys of recent operations, whether granted or not
+	granted     recentKeys // keys of recently granted operations
+	lastGranted string     // key of the latest granted operation
+	lastSent    time.Time  // when the latest operation completed, granted or not
 }
 
 // recentKeys holds the latest distinct keys, oldest first. Its copies are not affected by add.
 type recentKeys []string
 
-// maxRecentKeys is small, because a trial takes a round trip for each key.
+// maxRecentKeys is small, because trying a new login takes a round trip for each key.
 const maxRecentKeys = 16
 
 func (r *recentKeys) add(key string) {
@@ -44,7 +44,7 @@ func (h *loginHistory) snapshot() writeHistory {
 	return h.writes
 }
 
-// record notes the results of batch for later checks.
+// record adds batch and its results to l.history. A granted release clears l.unproven.
 func (l *loginChecks) record(batch []*node.Op) {
 	l.history.mu.Lock()
 	defer l.history.mu.Unlock()

@@ -43,11 +43,11 @@ func (c *redisConn) SendAndProbe(_ context.Context, batch []*node.Op, key string
 	return p.ttl, err
 }
 
-// A probe is a PTTL that ends a request. If operations are sent again, so is the
+// A probe is a PTTL of the marker at the end of a pipeline. If operations are sent again, so is the
 // probe. Its methods do nothing if it is nil.
 type probe struct {
-	key string
-	ttl int64
+	key string // the marker's key on the node
+	ttl int64  // the reply to PTTL: milliseconds, or negative if the key or its TTL is gone
 }
 
 // appendTo appends the PTTL command to b.
@@ -59,7 +59,7 @@ func (p *probe) appendTo(b []byte) []byte {
 }
 
 // read reads the reply into p.ttl. It keeps an earlier negative reply, because
-// the grants of that request must not count even if the key has come back.
+// the grants of that pipeline must not count even if the key has come back.
 func (p *probe) read(r *respReader) error {
 	if p == nil {
 		return nil

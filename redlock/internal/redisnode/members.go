@@ -40,19 +40,19 @@ func compareMembers(known, members memberList) (shared int, same bool) {
 	return shared, same
 }
 
-// An earlierList holds the members that were known before the latest change. A slot map omits
-// replicas that are unreachable, out of sync, or new to a promoted master. The remaining
-// members may be too few to recognize the cluster when those replicas return.
+// An earlierList holds a cluster's members before their latest change. A slot map omits replicas that
+// are unreachable, out of sync, or new to a promoted master. Without this list, the remaining members
+// may be too few to recognize the cluster when those replicas return.
 type earlierList struct {
-	members memberList
-	// keptMaster reports that the change did not remove the master. Otherwise members
-	// includes a replaced master, which may still claim the slots.
+	members memberList // the members before the change
+	// keptMaster reports that the change did not remove the master, so any of members may become the
+	// next one. Otherwise members includes a replaced master, which may still claim the hash slots.
 	keptMaster bool
 }
 
-// recognize compares members with those that d knows. If they are the same cluster, it
-// remembers them. master is the address that their server gave for the locks' master.
-// shared does not count the members of the earlier list.
+// recognize reports whether members describes the cluster that d knows, now or by d.earlier, and if
+// so remembers them. master is the address that the same server gave for the locks' master. shared is
+// the number of node IDs that are also in d.members.
 func (d *directory) recognize(master string, members memberList) (shared int, same bool) {
 	known, _ := d.members.Load().(memberList)
 	shared, same = compareMembers(known, members)

@@ -10,29 +10,29 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// memberInterval is the time between two questions of a memberWatch.
+// memberInterval is the time between two queries of a memberWatch.
 const memberInterval = 10 * time.Second
 
-// A memberWatch keeps asking a connection's master for its cluster's members. All the others
-// can be replaced while that connection lasts, and the next lookup must recognize them.
+// A memberWatch keeps asking a connection's master for its cluster's members. All other members can
+// be replaced while that connection lasts, and the next lookup must recognize the new ones.
 //
-// It asks on a second connection, so that its failures cannot affect a lease. That stays open,
-// because a TLS handshake for each question would burden the server.
+// It uses a second connection, so that its failures cannot affect a lease. That stays open, because a
+// TLS handshake for each query would burden the server.
 type memberWatch struct {
-	directory *directory
+	directory *directory // receives the member lists
 	server    *redisNode // connects to the master's address without a lookup
-	lockConn  *redisConn // the node's own connection
-	queryConn *redisConn // the second connection, or nil
+	lockConn  *redisConn // the node's own connection, which carries lock operations
+	queryConn *redisConn // the connection for CLUSTER SLOTS; nil while there is none
 }
 
-// watchMembers makes c keep d's members current once it carries locks.
+// watchMembers adds a watch to c that keeps d's list of cluster members current.
 func (c *redisConn) watchMembers(d *directory) {
 	w := &memberWatch{directory: d, server: newNode(c.opts), lockConn: c}
 	w.server.miniredis.enabled = c.socket.miniredis.enabled
 	c.background.add(func(ctx context.Context) { w.run(ctx, memberInterval) })
 }
 
-// run asks until ctx is done or the server denies the question.
+// run refreshes the member list every interval, until ctx is done or the server rejects the command.
 func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
 	defer w.disconnect()
 	var err error
@@ -46,8 +46,9 @@ func (w *memberWatch) run(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// refresh asks once. It believes only the process that has the locks, while that serves their
-// slot: otherwise the address, or the process itself, may belong to another cluster by now.
+// refresh updates the directory's members from CLUSTER SLOTS. It accepts the list only from
+// lockConn's process, and only while that serves the locks' hash slot. Otherwise the address, or the
+// process itself, may belong to another cluster by now.
 func (w *memberWatch) refresh(ctx context.Context) error {
 	if w.queryConn == nil {
 		conn, err := w.server.Connect(ctx, w.lockConn.limit)

@@ -20,10 +20,9 @@ const permissionScript = "return 0"
 
 var permissionDigest = redis.NewScript(permissionScript).Hash()
 
-// checkPermissions tests the user's permissions by running commands on an
-// unused key, and records rejections in f. It does not send the commands in
-// known. An allowed command changes no data and causes no error reply, which
-// would show in the server's statistics.
+// checkPermissions tests the user's permissions by running commands on an unused key, and records
+// rejections in f. It does not send the commands in known. An allowed command changes no data and
+// causes no error reply, which would show in the server's statistics.
 func (c *redisConn) checkPermissions(ctx context.Context, key string, known rejections, f *node.Facts) error {
 	trials := []struct {
 		command string
@@ -72,16 +71,16 @@ func (c *redisConn) checkPermissions(ctx context.Context, key string, known reje
 		case t.command == "eval": // a dry run reports the reason
 			scripting = false
 		case strings.HasPrefix(err.Error(), "ERR ") && (scripting || t.command != "evalsha"):
-			// The arguments are valid, so the server blocks the command in its own words.
+			// The arguments are valid, so this is a nonstandard way to reject the command.
 			recordRejection(f, t.command, rediserr.Unknown)
 		}
 	}
 	return nil
 }
 
-// checkFairPermissions is like checkPermissions, for what Config.Fair uses in addition. It leaves
-// the connection subscribed. go-redis is bypassed, because with RESP3 it would discard
-// the reply to SUBSCRIBE.
+// checkFairPermissions records in f whether the user may access c.flagKey, publish and subscribe, as
+// Config.Fair requires. It skips what known rejects, and leaves the connection subscribed. go-redis
+// is bypassed, because with RESP3 it would discard the reply to SUBSCRIBE.
 func (c *redisConn) checkFairPermissions(known rejections, f *node.Facts) error {
 	channel := keyname.ChannelPrefix + rand.Text()
 	for _, t := range []struct {
@@ -105,7 +104,7 @@ func (c *redisConn) checkFairPermissions(known rejections, f *node.Facts) error 
 				}
 				kind = rediserr.Of(err)
 				if kind == rediserr.Other && t.target == channelTarget {
-					kind = rediserr.Unknown // blocked in the server's own words
+					kind = rediserr.Unknown // rejected with a nonstandard error
 				}
 				return nil
 			})

@@ -41,9 +41,9 @@ func isClusterProxy(info map[string]string) bool {
 	return isClusterMode(info) && isProxied(info) && info["role"] == ""
 }
 
-// checkRandomShard ends the connection unless the shard to which Codis sends INFO is that of the
-// handshake, and unchanged. Codis keeps its clients connected when a shard is replaced, and a
-// replacement looks like any other shard.
+// checkRandomShard is the health check behind Codis, which sends INFO to a random shard. It ends the
+// connection unless that shard is the handshake's, with its role unchanged. Codis keeps its clients
+// connected when a shard is replaced, and a replacement looks like any other shard.
 func (c *redisConn) checkRandomShard() error {
 	return c.roundTrip(func(b []byte) []byte {
 		return appendCommand(b, "info")

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A rawSocket exchanges requests and replies with less work than net.Conn needs.
+// A rawSocket writes pipelines and reads replies with less work than net.Conn needs.
 // After a write, Conn.Read makes a system call that fails because the reply has not
 // arrived yet. Conn also tells the scheduler that each call may block, so the runtime
 // often moves the processor to another thread, although these calls never wait.
@@ -26,8 +26,8 @@ import (
 //	redlock-bench compare -with quorumlock,quorumlock-single -modes uncontended -c 1,64 -d 1s -reps 1
 type rawSocket struct {
 	conn net.Conn
-	raw  syscall.RawConn
-	sent func()
+	raw  syscall.RawConn // access to conn's file descriptor
+	sent func()          // called once writeAndWait has written a whole pipeline
 
 	write, read func(fd uintptr) bool // the methods tryWrite and tryRead, bound once
 
@@ -42,7 +42,7 @@ type rawSocket struct {
 const maxFirstWait = 10 * time.Millisecond
 
 // newRawSocket returns nil unless conn is a plain TCP or Unix connection. sent is
-// called whenever writeAndWait has written a whole request, before it waits.
+// called whenever writeAndWait has written a whole pipeline, before it waits.
 // From then on, other goroutines may write to conn.
 //
 // The rawSocket's own methods must not be called concurrently.
@@ -61,10 +61,9 @@ func newRawSocket(conn net.Conn, sent func()) *rawSocket {
 	return s
 }
 
-// writeAndWait writes as much of request as it can without blocking, and returns
-// the rest. If there is none, it waits until data arrives, the connection is closed
-// or maxFirstWait has passed. It overwrites the read deadline. request must not be
-// empty, and no earlier reply may be outstanding.
+// writeAndWait writes as much of pipeline as it can without blocking, and returns the rest. If there
+// is none, it waits until data arrives, the connection is closed or maxFirstWait has passed. It
+// overwrites the read deadline. pipeline must not be empty, and no earlier reply may be outstanding.
 func (s *rawSocket) writeAndWait(pipeline []byte) (unsent []byte, err error) {
 	s.conn.SetReadDeadline(time.Now().Add(maxFirstWait))
 	s.buf, s.err = pipeline, nil
@@ -94,12 +93,15 @@ func (s *rawSocket) Read(b []byte) (n int, err error) {
 	return n, s.err
 }
 
+// readPastDeadline tries one read that ignores the deadline, and reports whether the socket was
+// ready.
 func (s *rawSocket) readPastDeadline() (done bool) {
 	s.raw.Control(func(fd uintptr) { done = s.tryRead(fd) })
 	return done
 }
 
-// tryWrite is a callback for RawConn.Read. It returns false to wait for data.
+// tryWrite, a callback for RawConn.Read, writes s.buf. If all is sent, it returns false to await
+// data.
 func (s *rawSocket) tryWrite(fd uintptr) (done bool) {
 	if len(s.buf) == 0 { // called again after the wait
 		return true
@@ -112,7 +114,7 @@ func (s *rawSocket) tryWrite(fd uintptr) (done bool) {
 	return false
 }
 
-// tryRead is a callback for RawConn.Read. It returns false to wait for data.
+// tryRead, a callback for RawConn.Read, reads into s.buf. It returns false to wait for data.
 func (s *rawSocket) tryRead(fd uintptr) (done bool) {
 	return s.transfer("read", unix.SYS_RECVFROM, fd)
 }

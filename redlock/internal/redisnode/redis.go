@@ -1,14 +1,19 @@
-// Package redisnode implements [node.Node] for Redis and Valkey servers. It
-// encodes lock operations as commands and interprets the replies.
+// Package redisnode implements [node.Node] for Redis and Valkey servers. It encodes lock operations
+// as commands and interprets the replies; other packages queue operations and count votes. A
+// connection uses one socket and never reconnects. Its operations run in order, and any uncertain
+// reply is reported as Unknown. A key is created only if it does not exist, and the scripts extend or
+// delete it only if it holds the caller's token. Read conn.go and send.go first.
 //
-// A connection uses one socket and never reconnects. Its operations are
-// executed in order, and any uncertain reply is reported as Unknown. A key is
-// created only if it does not exist, and the scripts extend or delete it only
-// if it holds the caller's token. Queueing and vote counting are left to other
-// packages.
+//   - A pipeline is the commands of one write, usually an encoded batch of operations.
+//   - A dialect selects the encoding of operations that a server accepts.
+//   - A group is a node whose master can be replaced, through Sentinel or Cluster.
+//   - A directory is the sentinels or cluster members that know the address of a group's master.
+//   - A shard is one of three nodes in the same cluster, each with its own hash slot.
+//   - A watch is a goroutine of one connection, which Close waits for. It follows the host name
+//     (hostname.go), tracks a cluster's members (memberwatch.go) or checks the login (login.go).
 //
-// Lock order: redisConn.writing before redisConn.mu. redisConn.clientMu is never
-// held together with either.
+// Connect also starts goroutines, which can outlive it. Lock redisConn.writing before redisConn.mu,
+// and never hold redisConn.clientMu with either. Other mutexes guard only their own structs.
 package redisnode
 
 import (
@@ -28,9 +33,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// New returns a node for the Redis or Valkey master, version 6 or later, that
-// opts describes. It uses only the connection settings marked in [Taken]. It
-// returns nil if opts is nil.
+// New returns a node for the Redis or Valkey master, version 6 or later, that opts describes. It uses
+// only the connection settings marked in [CopiedOptions]. It returns nil if opts is nil.
 func New(opts *redis.Options) node.Node {
 	if opts == nil {
 		return nil
@@ -49,20 +53,20 @@ func newNode(opts *redis.Options) *redisNode {
 
 // redisNode is a Redis master.
 type redisNode struct {
-	opts       redis.Options
-	connecting chan struct{}      // semaphore that limits unfinished attempts to connect
-	contact    *redisaddr.Contact // shared with the node's copies
-	logins     *loginHistory      // each result of Bind has its own
-	mode       lockmode.Mode      // set by Bind
-	loginWait  time.Duration      // set by Bind
-	flagKey    string             // set by Bind
-	miniredis  miniredisCheck     // set by Bind, and copied to each connection
-	keys       keyspace           // its prefix is set by Bind
-	discovery  string             // see node.Facts.Discovery
-	group                         // zero for a node that New created
+	opts       redis.Options      // for connections; the result of connOptions
+	connecting chan struct{}      // semaphore that limits unfinished connection attempts
+	contact    *redisaddr.Contact // which servers have ever replied; shared with copies of the node
+	logins     *loginHistory      // recent writes, for login checks; each result of Bind has its own
+	mode       lockmode.Mode      // the Locker's mode; set by Bind
+	loginWait  time.Duration      // how long a denied batch may wait for a login check; set by Bind
+	flagKey    string             // Binding.FlagKey, with a shard's hash tag; set by Bind
+	miniredis  miniredisCheck     // recognizes miniredis; set by Bind, and copied to each connection
+	keys       keyspace           // maps the Locker's keys to the node's; its prefix is set by Bind
+	discovery  string             // how the master is found: viaSentinel, viaCluster or ""
+	group                         // how a replaced master is followed; zero if New created the node
 
-	onClusterInfo func(fields map[string]string) // may be nil
-	onFailedMove  func(error)                    // may be nil
+	onClusterInfo func(fields map[string]string) // set by OnClusterInfo; may be nil
+	onFailedMove  func(error)                    // set by OnFailedMove; may be nil
 }
 
 // OnClusterInfo makes each handshake with a server in cluster mode call observe with the
@@ -70,8 +74,7 @@ type redisNode struct {
 // concurrent. OnClusterInfo must be called before the node is used.
 func (n *redisNode) OnClusterInfo(observe func(fields map[string]string)) { n.onClusterInfo = observe }
 
-// String returns the name of the node's group, or else its address with the host
-// name in lower case.
+// String returns the name of the node's group, or else its address with the host in lower case.
 func (n *redisNode) String() string {
 	if n.name != "" {
 		return n.name
@@ -95,8 +98,8 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	if err != nil || !c.peer.Replica || !n.failsOver || n.discovery == "" {
 		return c, err
 	}
-	// The answer was outdated. Reporting the node as a replica would delay the next
-	// lookup, and quarantine the node even if its master has not changed.
+	// The lookup named a replica, so fail this connection attempt. Reporting the node as a replica
+	// would delay the next lookup, and quarantine the node even if its master has not changed.
 	c.Close()
 	if n.fromURL || n.discovery == viaCluster {
 		return nil, errFoundReplica
@@ -119,8 +122,9 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 	opts.DisableIdentity = opts.DisableIdentity || n.opts.DisableIdentity
 	c, err := n.connectToMember(ctx, opts, n.loginFix, limit)
 	if err == nil && n.discovery == viaCluster {
-		// Until they replace a failed master, the members name its address, whoever has it now.
-		// The real master may list only some of them, if it has yet to learn of new replicas.
+		// Check that this server is in the same cluster: until the members replace a failed master, they
+		// name its address, whichever server has it now. Accept a subset of the known members, because
+		// the real master may have yet to learn of new replicas.
 		listed, members, listErr := c.readSlotMap(ctx, opts.Addr, redisaddr.ResolveMember)
 		if shared, same := n.directory.recognize(listed, members); !same && shared < len(members) {
 			c.Close()

@@ -20,9 +20,8 @@ import (
 // errNoLock means that the acquire script found a key that is not a string.
 var errNoLock = errors.New("key holds a value that is not a lock")
 
-// read reads the node's reply to p and sets the Reply of each operation.
-// refusal is an error reply to the command as a whole. err is an I/O or
-// protocol error.
+// read reads the node's reply to cmd, which was encoded as sent, and sets each operation's Reply.
+// errReply is an error reply to the command as a whole. err is an I/O or protocol error.
 func (c *redisConn) read(cmd command, sent dialect) (errReply, err error) {
 	if precedesAcquire(cmd[0]) {
 		return c.readQueued(cmd, sent)
@@ -30,7 +29,7 @@ func (c *redisConn) read(cmd command, sent dialect) (errReply, err error) {
 	return c.readCommand(cmd, sent)
 }
 
-// readCommand is like read, but expects no reply from the queue first.
+// readCommand is like read, but does not expect the reply to a preceding call of fair.lua.
 func (c *redisConn) readCommand(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	if isSet(cmd[0]) && !sent.separateGet && r.skipNull() {
@@ -87,12 +86,11 @@ func (c *redisConn) readCommand(cmd command, sent dialect) (errReply, err error)
 	return errReply, err
 }
 
-// errorCode matches the code that starts every Redis error reply. An error
-// without a code comes from a proxy, so the server may have executed the
-// command or may still do so.
+// errorCode matches the code that starts every Redis error reply. An error without a code comes from
+// a proxy, so the server may have executed the command or may still do so.
 var errorCode = regexp.MustCompile(`^[A-Z]+ `)
 
-// setHadNoEffect reports whether refusal, the reply to a SET, proves that the key was not set.
+// setHadNoEffect reports whether errReply, the reply to a SET, proves that the key was not set.
 func (c *redisConn) setHadNoEffect(errReply error) bool {
 	if c.mayBeProxy { // it may report a lost reply with a code too
 		return rejectedSet.MatchString(errReply.Error()) || rejectedBeforeRun(errReply)
@@ -121,9 +119,8 @@ func (c *redisConn) setReply(op *node.Op, v value, errReply error, separateGet b
 	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("unexpected SET reply: %v", v)}
 }
 
-// readHolder reads the reply to the GET that follows a plain SET, and records
-// the holder if the SET was denied. If the key holds op's own token, an earlier
-// send succeeded and the denial becomes a grant.
+// readHolder reads the reply to the separate GET after a SET, and records the holder if the SET was
+// denied. If the key holds op's own token, an earlier send succeeded and the denial becomes a grant.
 func (r *respReader) readHolder(op *node.Op) error {
 	v, err := r.readReply()
 	if err != nil || op.Reply.Vote != quorum.Denied {
@@ -202,19 +199,18 @@ func scriptReply(op *node.Op, v value) node.Reply {
 	return unexpectedReply(op, v)
 }
 
-// unexpectedReply returns an Unknown reply for a value that op's script cannot
-// return.
+// unexpectedReply returns an Unknown reply for a value that op's script cannot return.
 func unexpectedReply(op *node.Op, v value) node.Reply {
 	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("unexpected %s script reply: %v", op.Kind, v)}
 }
 
-// isRedirect reports whether refusal means that the node is not the key's
+// isRedirect reports whether errReply means that the node is not the key's
 // master. Valkey sends REDIRECT after the command FAILOVER.
 func isRedirect(errReply error) bool {
 	return redis.HasErrorPrefix(errReply, "READONLY") || redis.HasErrorPrefix(errReply, "MOVED") || redis.HasErrorPrefix(errReply, "REDIRECT")
 }
 
-// redactTokens removes p's tokens from an error reply. Some servers echo all or
+// redactTokens removes cmd's tokens from an error reply. Some servers echo all or
 // part of a command's arguments.
 func redactTokens(text string, cmd command) string {
 	text = reason.WithoutWords(text)

@@ -40,7 +40,7 @@ func appendBulkInt(b []byte, n int64) []byte {
 type value struct {
 	kind valueKind
 	n    int64  // the integer, or the number of elements
-	text []byte // valid until the next read
+	text []byte // a string's or error's contents; valid until the next read
 }
 
 // isError reports whether v is an error reply that starts with prefix.

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// maxPipelineBuf is the largest request buffer kept for reuse, in bytes. It
-// fits a full batch with keys of typical length.
+// maxPipelineBuf is the largest pipeline buffer kept for reuse, in bytes. It fits a full batch with
+// keys of typical length.
 const maxPipelineBuf = 1 << 18
 
-// A writeLock is a mutex of capacity 1. Waiting for a sync.Mutex would stop the clock of a
-// user's synctest bubble, in which the holder may be sleeping in a Dialer's Write.
+// A writeLock is a mutex made of a channel of capacity 1. Waiting for a sync.Mutex would stop the
+// clock of a user's synctest bubble, in which the holder may be sleeping in a Dialer's Write.
 type writeLock chan struct{}
 
 func (l writeLock) Lock()   { l <- struct{}{} }
@@ -26,9 +26,8 @@ func (c *redisConn) useRawSocket() {
 	}
 }
 
-// roundTrip sends the request that write appends, waits until the replies to
-// all earlier requests have been read, and calls read. Any error closes the
-// connection.
+// roundTrip sends the pipeline that write appends, waits until the replies to all earlier pipelines
+// have been read, and calls read. Any error closes the connection.
 func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) error {
 	done := make(chan struct{})
 	defer close(done)
@@ -80,13 +79,12 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	return err
 }
 
-// writeAndUnlock writes request by the deadline. c.writing must be held, and is unlocked
-// exactly once, as soon as the write has ended. An error is also saved in c.writeErr,
-// which fails all later requests.
+// writeAndUnlock writes pipeline by the deadline. c.writing must be held, and is unlocked exactly
+// once, as soon as the write has ended. An error is saved in c.writeErr, and fails all later writes.
 //
-// idle reports whether the replies to all earlier requests have been read, so that no
-// other goroutine is reading. Only then can c.raw send the request, because it goes on to
-// wait briefly for the reply. That overwrites the read deadline, but reads nothing.
+// idle reports whether the replies to all earlier pipelines have been read, so that no other
+// goroutine is reading. Only then can c.raw send the pipeline, because it goes on to wait briefly for
+// the reply. That overwrites the read deadline, but reads nothing.
 func (c *redisConn) writeAndUnlock(pipeline []byte, deadline time.Time, idle bool) error {
 	unsent := pipeline
 	var err error
@@ -94,7 +92,7 @@ func (c *redisConn) writeAndUnlock(pipeline []byte, deadline time.Time, idle boo
 		unsent, err = c.raw.writeAndWait(pipeline)
 		if len(unsent) == 0 {
 			// c.raw unlocked c.writing before it waited, through the callback that
-			// useRawSocket gave it, so that the next request need not wait for this reply.
+			// useRawSocket gave it, so that the next pipeline need not wait for this reply.
 			return nil
 		}
 		// The write failed or would have blocked, and c.writing is still held.
@@ -126,8 +124,7 @@ func (c *redisConn) closeReason() error {
 	return c.closeErr
 }
 
-// closeWithError closes the socket and records why. Only the first call has an
-// effect.
+// closeWithError closes the socket and records why. Only the first call has an effect.
 func (c *redisConn) closeWithError(why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -54,7 +54,7 @@ func withoutComments(source string) string {
 }
 
 // appendCall appends one script call for ops, which must all have the same
-// kind. It uses EVAL if whole is set, and EVALSHA otherwise.
+// kind. It uses EVAL if sendSource is set, and EVALSHA otherwise.
 func appendCall(b []byte, ops []*node.Op, sendSource bool) []byte {
 	kind, n := ops[0].Kind, len(ops)
 	fenced := ops[0].Counter != "" && kind != node.OpRelease

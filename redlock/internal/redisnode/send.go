@@ -18,16 +18,16 @@ import (
 // Send implements [node.Conn].
 func (c *redisConn) Send(_ context.Context, batch []*node.Op) error { return c.send(batch, nil) }
 
-// send executes batch, followed by last unless that is nil. It ends the connection if
-// the host name has moved.
+// send executes batch, followed by the marker probe last unless that is nil. An empty batch is a
+// health check. If the host name has moved to another address, send ends the connection.
 func (c *redisConn) send(batch []*node.Op, last *probe) error {
 	c.background.start()
 	moved := c.watch.foundMove()
 	if moved == nil {
 		return c.sendBatch(batch, last)
 	}
-	// The lane cannot resend to a server that hides its identity, so with Config.BestEffort
-	// the batch still goes to the old address. Config.Strict would revoke its grants.
+	// With Config.BestEffort and an unidentified server, send this batch to the old address first,
+	// because the lane could not resend its acquires. Config.Strict would revoke their grants.
 	if c.mode == lockmode.BestEffort && !moved.replaced {
 		if err := c.sendBatch(batch, last); err != nil {
 			return err
@@ -37,7 +37,8 @@ func (c *redisConn) send(batch []*node.Op, last *probe) error {
 	return c.closeAfterMove(moved, batch)
 }
 
-// sendBatch is like send, but ignores the host name.
+// sendBatch executes batch and then the probe last, without checking whether the host name has moved.
+// It resends operations whose encoding the node rejects, up to three times.
 func (c *redisConn) sendBatch(batch []*node.Op, last *probe) error {
 	if len(batch) == 0 {
 		return c.checkHealth(last)
@@ -60,23 +61,21 @@ func (c *redisConn) sendBatch(batch []*node.Op, last *probe) error {
 	return err
 }
 
-// resendsAfter reports whether operations can succeed on the next connection after the error
-// reply in err has ended this one. With Config.BestEffort, the next master votes at once.
+// resendsAfter reports whether the lane should resend operations after the error reply in err has
+// ended c. A new login replaces a stale one, and with Config.BestEffort a new master votes at once.
 func (c *redisConn) resendsAfter(err error) bool {
 	return c.mode == lockmode.BestEffort || errors.Is(err, errStaleLogin)
 }
 
-// noResendError wraps an error reply that made the connection unusable. The lane
-// resends an operation only if the connection's error matches the operation's
-// error under errors.Is. To prevent such a resend, refused has no Unwrap
-// method.
+// A noResendError wraps an error reply that made the connection unusable. It has no Unwrap method,
+// because the lane resends an operation whose error matches the connection's under errors.Is.
 type noResendError struct{ error }
 
 func (e noResendError) As(target any) bool { return errors.As(e.error, target) }
 
-// clusterDownMinAge is the age from which CLUSTERDOWN ends a connection with Config.BestEffort.
-// The master may be cut off and replaced. More often the whole cluster is down, and each new
-// connection would get the same reply. With Config.Strict, the marker's probe ends it.
+// With Config.BestEffort, CLUSTERDOWN ends a connection older than clusterDownMinAge, because its
+// master may have been cut off and replaced. Younger ones stay, to avoid a reconnect loop: more often
+// the whole cluster is down. With Config.Strict, the marker's probe ends the connection.
 const clusterDownMinAge = time.Second
 
 // suggestsNewMaster reports whether an error reply means that another server may be the
@@ -91,9 +90,9 @@ func (c *redisConn) suggestsNewMaster(errReply error) bool {
 	return c.mode == lockmode.BestEffort && rediserr.IsClusterDown(errReply) && time.Since(c.opened) > clusterDownMinAge
 }
 
-// exec sends a batch as one pipeline and fills in the replies. If the node
-// rejects operations because of their encoding, without executing them, exec
-// updates f and returns them to be sent again.
+// exec sends batch and the probe last as one pipeline, and fills in the replies. If the node rejects
+// operations because of their encoding, without executing them, exec updates d and returns them to be
+// sent again.
 func (c *redisConn) exec(batch []*node.Op, d *dialect, last *probe) (again []*node.Op, err error) {
 	for _, op := range batch { // discard replies from an earlier send
 		op.Reply = node.Reply{}
@@ -101,7 +100,7 @@ func (c *redisConn) exec(batch []*node.Op, d *dialect, last *probe) (again []*no
 	sent := *d
 	var fatal error           // a reply that makes the connection unusable
 	var redirected []*node.Op // the operations from that reply on
-	var denied []*node.Op     // the operations from the first reply that calls for a check of the login on
+	var denied []*node.Op     // the operations from the first denial that needs a login check on
 	read := 0
 	err = c.roundTrip(func(b []byte) []byte { return last.appendTo(c.appendBatch(b, batch, sent)) }, func() error {
 		for read < len(batch) {
@@ -161,9 +160,8 @@ func (c *redisConn) exec(batch []*node.Op, d *dialect, last *probe) (again []*no
 	return again, err
 }
 
-// markForResend makes the lane resend all of ops, as if err had ended the connection before
-// their replies. A node that rejects an acquire may still answer its release, which would
-// otherwise precede the second copy of that acquire.
+// markForResend makes the lane resend all of ops, as if err had ended the connection before their
+// replies. That includes answered releases, or a rejected acquire would be resent after its release.
 func markForResend(ops []*node.Op, err error) {
 	for _, op := range ops {
 		nothing := rejectsLogin(op.Reply.Err)
@@ -177,9 +175,9 @@ func markForResend(ops []*node.Op, err error) {
 // rejectedEval matches the replies to an EVAL that an ACL denies, or that has been renamed.
 var rejectedEval = regexp.MustCompile("^(NOPERM .* to run the|ERR unknown command) ['`]eval['`]")
 
-// adaptDialect updates f if a different encoding could avoid the error reply in
-// refusal, and reports whether f was updated. If the node will always need that
-// encoding, adaptDialect also saves it for later batches on the connection.
+// adaptDialect reports whether cmd, which was encoded as sent and got errReply, could succeed in
+// another encoding. It updates d to that encoding. If the node will always need it, adaptDialect also
+// saves it for later batches on the connection.
 func (c *redisConn) adaptDialect(d *dialect, errReply error, cmd command, sent dialect) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,7 +190,7 @@ func (c *redisConn) adaptDialect(d *dialect, errReply error, cmd command, sent d
 	case !set && !sent.perKey && spansSlots(errReply):
 		d.perKey, c.dialect.perKey = true, true
 	case !set && !sent.sendSource && rejectedEval.MatchString(errReply.Error()):
-		// The script is sent with EVAL only once, and another user may have loaded it.
+		// d need not change: the resend uses EVALSHA, and another user may have loaded the script.
 	case len(cmd) > 1 && redis.HasErrorPrefix(errReply, "NOPERM"):
 		d.perKey = true // the ACL may deny only some of the keys
 	default:

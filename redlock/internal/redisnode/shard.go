@@ -72,17 +72,18 @@ type keyspace struct {
 	prefix string // Config.KeyPrefix
 }
 
+// tagKey returns the node's name for key: on a shard, it inserts the shard's hash tag.
 func (k keyspace) tagKey(key string) string { return k.AddTag(k.prefix, key) }
 
 // hasHashTag reports whether all keys on the node have the same hash tag.
 func (k keyspace) hasHashTag() bool { return k.IsShard() || keyname.HasHashTag(k.prefix) }
 
-// slotKey returns a key in the cluster slot of the locks. It need not exist.
+// slotKey returns the marker's key, which is in the same hash slot as the locks. It need not exist.
 func (k keyspace) slotKey() string { return k.tagKey(k.prefix + keyname.Marker) }
 
 func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
 
-// tagBatch returns a copy of batch with the node's names.
+// tagBatch returns a copy of batch whose keys and waiter IDs have the shard's hash tag.
 func (k keyspace) tagBatch(batch []*node.Op) []*node.Op {
 	ops, tagged := make([]node.Op, len(batch)), make([]*node.Op, len(batch))
 	for i, op := range batch {
@@ -111,8 +112,7 @@ func (k keyspace) copyReplies(batch, tagged []*node.Op) {
 	}
 }
 
-// checkServesShard returns an error if c belongs to a shard, and its server is not the
-// master of that slot.
+// checkServesShard returns an error if c is for a shard, but its server is not that shard's master.
 func (c *redisConn) checkServesShard(ctx context.Context) error {
 	if !c.keys.IsShard() {
 		return nil

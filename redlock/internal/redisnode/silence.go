@@ -11,14 +11,14 @@ import (
 // A handshake takes several round trips, so one deadline for all of them would either exclude
 // a server that is merely slow, or be late to give up on one that hangs.
 type silenceContext struct {
-	context.Context // has the deadline of the whole attempt
-	silence, total  time.Duration
-	done            chan struct{}
-	timer           *time.Timer
+	context.Context               // has the deadline of the whole connection attempt
+	silence, total  time.Duration // limits on the time without a reply, and on the whole attempt
+	done            chan struct{} // the result of Done
+	timer           *time.Timer   // ends the context after silence; each reply resets it
 
 	mu          sync.Mutex // guards the fields below, and calls to timer
-	err         error
-	lastReplyAt time.Time // of the latest reply, or else of the start
+	err         error      // the result of Err
+	lastReplyAt time.Time  // when a server last replied, or else when the attempt began
 }
 
 // withSilenceLimit returns a context that times out after total, or once silence has passed
@@ -37,6 +37,7 @@ func withSilenceLimit(parent context.Context, silence, total time.Duration) (*si
 	}
 }
 
+// end makes c done, with the error of the embedded context or else DeadlineExceeded.
 func (c *silenceContext) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,8 +68,8 @@ func (c *silenceContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// limitReached returns the limit that has passed, if any. A socket's deadline can report
-// that just before c is done.
+// limitReached returns c.silence or c.total, and reports whether that time has passed. It does not
+// rely on Err, because a socket's deadline can expire just before c is done.
 func (c *silenceContext) limitReached() (limit time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,16 +27,16 @@ func fromSlotMap(c clusterClient) *redisNode {
 // because all reloads by the client wait for the same call.
 type slotMap struct {
 	client  clusterClient
-	servers memberOptions
-	spare   spareCalls
-	calls   atomic.Int64 // numbers the calls of ClusterSlots
+	servers memberOptions // the client's connection options for each address
+	spare   spareCalls    // limits the additional calls of ClusterSlots that hedge makes
+	calls   atomic.Int64  // numbers the calls of ClusterSlots
 
-	mu         sync.Mutex // guards the fields below
-	latest     []redis.ClusterSlot
-	latestCall int64 // the call that returned latest, or zero
+	mu         sync.Mutex          // guards the fields below
+	latest     []redis.ClusterSlot // the result of the newest call of ClusterSlots that has succeeded
+	latestCall int64               // number of the call that returned latest, or zero
 }
 
-// findMaster implements group.findMaster. It uses an earlier answer if
+// findMaster returns the options for a connection to n's master. It uses an earlier result if
 // ClusterSlots fails, or takes over a quarter of DialTimeout, as when a sentinel hangs.
 func (m *slotMap) findMaster(ctx context.Context, n *redisNode, _ time.Duration) (*redis.Options, error) {
 	key := n.keys.slotKey()
@@ -89,9 +89,8 @@ func (m *slotMap) latestMaster(key string) (*redis.Options, error) {
 	return nil, fmt.Errorf("find master: the client's ClusterSlots names no server for slot %d", slot)
 }
 
-// earlierMaster returns the master of key according to earlier answers, or nil. If the
-// client's cache contradicts load, either may name a replaced master that still accepts
-// writes, so it returns nil.
+// earlierMaster returns the master of key according to m.latest and the client's cached slot map, or
+// nil. If they disagree, it returns nil: either may name a replaced master that still accepts writes.
 func (m *slotMap) earlierMaster(key string) *redis.Options {
 	own, _ := m.latestMaster(key)
 	cached, err := m.client.MasterForKey(cacheOnly(), key)

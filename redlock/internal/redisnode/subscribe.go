@@ -16,10 +16,10 @@ import (
 // subscriberPing is how long a subscribed connection may be silent before it is tested.
 const subscriberPing = 5 * time.Second
 
-// Subscribe implements [node.FairConn]. It publishes first, because waiters must not
-// rely on notifications that other clients with the same rights cannot send.
+// Subscribe implements [node.FairConn]. It first tests PUBLISH, because waiters must not rely on
+// notifications that other clients with the same rights cannot send.
 func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
-	// Any member accepts a subscription, but a master counts only its own subscribers.
+	// Require the shard's master: any member accepts SUBSCRIBE, but it counts only its own subscribers.
 	if err := c.checkServesShard(ctx); err != nil {
 		return err
 	}
@@ -46,8 +46,7 @@ func (c *redisConn) appendSubscribe(b []byte) []byte {
 	return appendCommand(b, "subscribe", c.channel)
 }
 
-// errNewCredentials ends a subscription, because a subscribed connection cannot
-// authenticate again.
+// errNewCredentials ends a subscription, because a subscribed connection cannot authenticate again.
 var errNewCredentials = errors.New("credentials have changed")
 
 // Receive implements [node.FairConn]. It tests a silent connection by subscribing
