@@ -27,6 +27,7 @@ func ForAudits(n node.Node, fenced bool) node.Node {
 	return n
 }
 
+// forAudits implements [ForAudits] for a Redis node.
 func (n *redisNode) forAudits(fenced bool) node.Node {
 	a := &auditNode{redisNode: *n, fenced: fenced}
 	a.opts.DisableIdentity = true // CLIENT SETINFO is often denied, and unknown before Redis 7.2
@@ -56,10 +57,11 @@ func (n *auditNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 // An auditConn is a connection of an auditNode.
 type auditConn struct {
 	*redisConn
-	node *auditNode
+	node *auditNode // the node that opened the connection
 }
 
-// Facts implements [node.Conn].
+// Facts implements [node.Conn]. It also makes dry runs of the scripts and tests the permissions for
+// Config.Fair, but skips the optional commands in c.node.rejected.
 func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
 	n, now := c.node, clk.Now()
 	n.mu.Lock()

@@ -16,7 +16,7 @@ import (
 type Binding struct {
 	Index     int           // position of the node in the Locker's list
 	KeyPrefix string        // Config.KeyPrefix, which starts every key
-	FlagKey   string        // exists while a fair queue has waiters, so releases can skip queues; may be empty
+	FlagKey   string        // a key whose absence tells releases that no fair queue has waiters; may be empty
 	OneSlot   bool          // Config.KeyPrefix has a hash tag
 	Mode      lockmode.Mode // whether Config.Strict or Config.BestEffort is set
 
@@ -36,6 +36,7 @@ func Bind(n node.Node, b Binding) (node.Node, error) {
 	return n, nil
 }
 
+// bind implements [Bind] for a Redis node.
 func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
 	bound.keys.prefix = b.KeyPrefix

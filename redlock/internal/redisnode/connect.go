@@ -13,7 +13,8 @@ import (
 // and for each further one. It applies if redis.Options.DialTimeout is not positive.
 const DialTimeout = time.Second
 
-// Connect implements [node.Node].
+// Connect implements [node.Node]. It fails once no server has replied for n.opts.DialTimeout, or
+// after that time plus limit in total.
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	attempt, cancel := withSilenceLimit(ctx, n.opts.DialTimeout, n.opts.DialTimeout+limit)
 	defer cancel()
@@ -34,6 +35,7 @@ func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 // errors from errors.Is, so that a dial timeout is not mistaken for the caller's own deadline.
 type connectError struct{ error }
 
+// Is matches the errors that e wraps, except context.DeadlineExceeded and context.Canceled.
 func (e connectError) Is(target error) bool {
 	return target != context.DeadlineExceeded && target != context.Canceled && errors.Is(e.error, target)
 }

@@ -21,7 +21,7 @@ type credentialUpdates struct {
 	unsubscribe auth.UnsubscribeFunc // ends the subscription to the provider; may be nil
 }
 
-// OnNext implements [auth.CredentialsListener].
+// OnNext implements [auth.CredentialsListener]. It saves c for the next pipeline.
 func (t *credentialUpdates) OnNext(c auth.Credentials) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,6 +41,7 @@ func (t *credentialUpdates) take() auth.Credentials {
 	return c
 }
 
+// close unsubscribes t from the StreamingCredentialsProvider, if there is one.
 func (t *credentialUpdates) close() {
 	if t.unsubscribe != nil {
 		t.unsubscribe()

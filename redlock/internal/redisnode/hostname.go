@@ -88,6 +88,7 @@ func remoteAddr(socket net.Conn) netip.AddrPort {
 	return netip.AddrPortFrom(normalizeIP(addr.Addr()), addr.Port())
 }
 
+// normalizeIP makes ip comparable, by removing its zone and any IPv4-in-IPv6 mapping.
 func normalizeIP(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
 // A hostWatch repeats the DNS lookup of a connection's host name, to detect a move to another server.

@@ -145,8 +145,8 @@ func readInfo(f *node.Facts, info map[string]string) {
 // then: aof_enabled is 0 while the append-only file is read, and replication IDs are not restored.
 func isLoading(info map[string]string) bool { return info["loading"] == "1" }
 
-// A loadingError reports that a node is loading its data. It wraps the reply that the
-// node would give to a lock command.
+// A loadingError reports that a node is loading its data. It holds the fields of the node's INFO, and
+// wraps the reply that the node would give to a lock command.
 type loadingError struct{ info map[string]string }
 
 func (e loadingError) Error() string { return e.Unwrap().Error() }

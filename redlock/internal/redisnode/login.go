@@ -70,8 +70,8 @@ type loginChecks struct {
 
 // A loginCheck is one test of whether a new login has rights that a connection lacks.
 type loginCheck struct {
-	key   string // key of the denied operation; empty for a health check
-	began time.Time
+	key   string        // key of the denied operation; empty for a health check
+	began time.Time     // when the check was requested
 	early bool          // it began within loginCheckInterval of the previous check
 	done  chan struct{} // closed when the check has ended
 }
@@ -145,7 +145,8 @@ func (c *redisConn) findBetterLogin(ctx context.Context, n *redisNode, key strin
 	if ownDenial == nil {
 		return errors.New("an ACL denied an operation"), keepsKey && trial.maySet(key)
 	}
-	if !c.login.hasProvider { // require all granted keys: while busy, a user that lacks some may never be replaced
+	if !c.login.hasProvider {
+		// Require all granted keys: a busy connection might never leave a user that lacks some.
 		return ownDenial, trial.maySetAll(w.granted)
 	}
 	// Also accept a login that cannot set the last granted key: the application may have stopped
@@ -231,6 +232,7 @@ func (c *redisConn) maySet(key string) bool {
 	return key != "" && c.mayRun("set", key, "", "nx", "px", "invalid", "get")
 }
 
+// maySetAll reports whether c's user may acquire each of keys.
 func (c *redisConn) maySetAll(keys recentKeys) bool {
 	return !slices.ContainsFunc(keys, func(key string) bool { return !c.maySet(key) })
 }

@@ -32,6 +32,7 @@ type recentKeys []string
 // maxRecentKeys is small, because trying a new login takes a round trip for each key.
 const maxRecentKeys = 16
 
+// add appends key unless it is present, and drops the oldest key beyond maxRecentKeys.
 func (r *recentKeys) add(key string) {
 	if !slices.Contains(*r, key) {
 		*r = append((*r)[max(0, len(*r)+1-maxRecentKeys):], key)

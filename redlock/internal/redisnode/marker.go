@@ -13,7 +13,7 @@ import (
 //go:embed marker.lua
 var markerSource string
 
-// CanMark implements [node.MarkerNode].
+// CanMark implements [node.MarkerNode]. Redis nodes can always store the marker for Config.Strict.
 func (*redisNode) CanMark() bool { return true }
 
 // SwapMarker implements [node.MarkerConn].
@@ -36,7 +36,7 @@ func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.M
 	return node.Marker{}, fmt.Errorf("unexpected marker script reply: an array of %d", len(reply))
 }
 
-// SendAndProbe implements [node.MarkerConn].
+// SendAndProbe implements [node.MarkerConn]. It executes batch, and then returns the PTTL of key.
 func (c *redisConn) SendAndProbe(_ context.Context, batch []*node.Op, key string) (int64, error) {
 	p := probe{key: c.keys.tagKey(key)}
 	err := c.send(batch, &p)

@@ -75,6 +75,7 @@ func (w *memberWatch) refresh(ctx context.Context) error {
 	return nil
 }
 
+// disconnect closes w.queryConn, if it is open.
 func (w *memberWatch) disconnect() {
 	if w.queryConn != nil {
 		w.queryConn.Close()

@@ -125,4 +125,5 @@ const flagTarget, channelTarget = "~flag", "&channel"
 // them: [rediserr.Command] or [rediserr.Unknown].
 type rejections map[string]rediserr.Kind
 
+// has reports whether r lists command as rejected.
 func (r rejections) has(command string) bool { return r[command] != rediserr.Other }

@@ -25,7 +25,7 @@ import (
 //
 //	redlock-bench compare -with quorumlock,quorumlock-single -modes uncontended -c 1,64 -d 1s -reps 1
 type rawSocket struct {
-	conn net.Conn
+	conn net.Conn        // the underlying TCP or Unix connection
 	raw  syscall.RawConn // access to conn's file descriptor
 	sent func()          // called once writeAndWait has written a whole pipeline
 
@@ -93,15 +93,13 @@ func (s *rawSocket) Read(b []byte) (n int, err error) {
 	return n, s.err
 }
 
-// readPastDeadline tries one read that ignores the deadline, and reports whether the socket was
-// ready.
+// readPastDeadline tries one read despite the deadline, and reports whether the socket was ready.
 func (s *rawSocket) readPastDeadline() (done bool) {
 	s.raw.Control(func(fd uintptr) { done = s.tryRead(fd) })
 	return done
 }
 
-// tryWrite, a callback for RawConn.Read, writes s.buf. If all is sent, it returns false to await
-// data.
+// tryWrite, a callback for RawConn.Read, writes s.buf. It returns false to wait for the reply.
 func (s *rawSocket) tryWrite(fd uintptr) (done bool) {
 	if len(s.buf) == 0 { // called again after the wait
 		return true

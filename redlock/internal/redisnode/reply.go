@@ -109,7 +109,8 @@ func (c *redisConn) setReply(op *node.Op, v value, errReply error, separateGet b
 		return node.Reply{Vote: quorum.Denied, Err: errReply}
 	case errReply != nil:
 		return node.Reply{Vote: quorum.Unknown, Err: errReply, Nothing: c.setHadNoEffect(errReply)}
-	case separateGet && v.kind == valueText, !separateGet && v.kind == valueNull, !separateGet && v.kind == valueText && string(v.text) == string(op.Token):
+	case separateGet && v.kind == valueText, !separateGet && v.kind == valueNull,
+		!separateGet && v.kind == valueText && string(v.text) == string(op.Token):
 		return node.Reply{Vote: quorum.Granted}
 	case separateGet && v.kind == valueNull:
 		return node.Reply{Vote: quorum.Denied}

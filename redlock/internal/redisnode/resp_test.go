@@ -192,7 +192,7 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 			t.Errorf("%q: %v", c.answer, err)
 		}
 		if got := batchtest.FormatReplies(batch); got != c.want {
-			t.Errorf("%q separateGet=%t: got %s, want %s", c.answer, c.separateGet, got, c.want)
+			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.separateGet, got, c.want)
 		}
 		if nothing := batch[0].Reply.Nothing; nothing != (errReply != nil && batch[0].Reply.Vote == quorum.Unknown) {
 			t.Errorf("%q: unexpected Reply.Nothing = %t", c.answer, nothing)

@@ -32,7 +32,7 @@ var (
 	}
 )
 
-// CanSwap implements node.Swapper.
+// CanSwap implements node.Swapper. Redis nodes always support OpSwap.
 func (*redisNode) CanSwap() bool { return true }
 
 // A Script holds the source of a Lua script and its SHA-1 digest for EVALSHA.

@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Send implements [node.Conn].
+// Send implements [node.Conn]. It executes batch in order, and sets each operation's Reply.
 func (c *redisConn) Send(_ context.Context, batch []*node.Op) error { return c.send(batch, nil) }
 
 // send executes batch, followed by the marker probe last unless that is nil. An empty batch is a
@@ -62,7 +62,8 @@ func (c *redisConn) sendBatch(batch []*node.Op, last *probe) error {
 }
 
 // resendsAfter reports whether the lane should resend operations after the error reply in err has
-// ended c. A new login replaces a stale one, and with Config.BestEffort a new master votes at once.
+// ended c. They can succeed on the next connection if the login was stale, or with Config.BestEffort,
+// which lets the next master vote at once.
 func (c *redisConn) resendsAfter(err error) bool {
 	return c.mode == lockmode.BestEffort || errors.Is(err, errStaleLogin)
 }

@@ -81,6 +81,7 @@ func (k keyspace) hasHashTag() bool { return k.IsShard() || keyname.HasHashTag(k
 // slotKey returns the marker's key, which is in the same hash slot as the locks. It need not exist.
 func (k keyspace) slotKey() string { return k.tagKey(k.prefix + keyname.Marker) }
 
+// tagChannel is like tagKey, for a Pub/Sub channel or a waiter's ID.
 func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
 
 // tagBatch returns a copy of batch whose keys and waiter IDs have the shard's hash tag.

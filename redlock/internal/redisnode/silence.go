@@ -58,6 +58,7 @@ func (c *silenceContext) Err() error {
 	return c.err
 }
 
+// silenceKey is the context key under which a silenceContext returns itself.
 type silenceKey struct{}
 
 // Value implements [context.Context].

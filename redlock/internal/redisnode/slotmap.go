@@ -26,7 +26,7 @@ func fromSlotMap(c clusterClient) *redisNode {
 // A slotMap finds masters with a client's ClusterSlots function. It calls that directly,
 // because all reloads by the client wait for the same call.
 type slotMap struct {
-	client  clusterClient
+	client  clusterClient // the application's client, whose ClusterSlots is called
 	servers memberOptions // the client's connection options for each address
 	spare   spareCalls    // limits the additional calls of ClusterSlots that hedge makes
 	calls   atomic.Int64  // numbers the calls of ClusterSlots

@@ -19,7 +19,8 @@ const subscriberPing = 5 * time.Second
 // Subscribe implements [node.FairConn]. It first tests PUBLISH, because waiters must not rely on
 // notifications that other clients with the same rights cannot send.
 func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
-	// Require the shard's master: any member accepts SUBSCRIBE, but it counts only its own subscribers.
+	// For a shard, connect only to its master. Any member accepts a subscription, but a master counts
+	// only its own subscribers.
 	if err := c.checkServesShard(ctx); err != nil {
 		return err
 	}
