@@ -40,10 +40,10 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 
 // callResult records how a function call ended.
 type callResult[T any] struct {
-	value    T
-	err      error
-	broken   bool // the call panicked or called runtime.Goexit
-	panicked any  // the panic value, if any
+	value    T     // what the call returned
+	err      error // the error that the call returned
+	broken   bool  // the call panicked or called runtime.Goexit
+	panicked any   // the panic value, if any
 }
 
 // sendResult calls f, and sends how it ended to results.

@@ -121,7 +121,8 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// withTxDefaults is like withDefaults for a transactional Guard.
+// withTxDefaults returns c with the defaults of a transactional Guard in its unset fields. Only
+// StoreTimeout differs from withDefaults: if unset, it becomes at least ExecTimeout.
 func (c Config) withTxDefaults() Config {
 	full := c.withDefaults()
 	if c.StoreTimeout == 0 {
@@ -131,7 +132,8 @@ func (c Config) withTxDefaults() Config {
 	return full
 }
 
-// validateTx is like validate for a transactional Guard, whose errors name pgstore.TxConfig.
+// validateTx returns an error listing the invalid settings of a transactional Guard, as fields of
+// pgstore.TxConfig. c must come from withTxDefaults.
 func (c Config) validateTx() error {
 	var errs []error
 	check := func(name string, d time.Duration) {

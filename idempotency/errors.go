@@ -62,6 +62,7 @@ const (
 // runtime.Goexit. Its text is also stored as the record's Reason.
 var errPanicked = errors.New("the run panicked, or ended its goroutine")
 
+// invalidf returns a formatted error that wraps ErrInvalid.
 func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
@@ -147,6 +148,7 @@ func NoEffect(err error) error {
 	return &noEffectError{err}
 }
 
+// A noEffectError marks the error of an execution that had no side effects; see [NoEffect].
 type noEffectError struct{ err error }
 
 func (e *noEffectError) Error() string  { return e.err.Error() }
@@ -160,7 +162,7 @@ type maskedNoEffectError struct{ err error }
 
 func (e *maskedNoEffectError) Error() string  { return e.err.Error() }
 func (e *maskedNoEffectError) Unwrap() error  { return e.err }
-func (e *maskedNoEffectError) noEffect() bool { return false }
+func (e *maskedNoEffectError) noEffect() bool { return false } // overrides the mark of e.err
 
 // maskNoEffect hides any NoEffect mark of err from an enclosing Do; see maskedNoEffectError.
 func maskNoEffect(err error) error {

@@ -27,12 +27,12 @@ type Execution struct {
 	// effects. See [Request.RunDegraded].
 	Degraded bool
 
-	guard       *Guard
-	record      Key   // key of the stored record; differs from Key if the record is windowed
-	owner       Token // proves ownership of the record to the store
-	fingerprint fingerprint.Print
-	startedAt   time.Time // when the key was first claimed, by the store's clock; zero if Degraded
-	reconciled  bool      // earlier attempts need no further reconciliation
+	guard       *Guard            // the Guard that runs the execution
+	record      Key               // key of the stored record; differs from Key if the record is windowed
+	owner       Token             // proves ownership of the record to the store
+	fingerprint fingerprint.Print // identifies the request's content
+	startedAt   time.Time         // when the key was first claimed, by the store's clock; zero if Degraded
+	reconciled  bool              // earlier attempts had no effect, or their window has ended
 }
 
 // newExecution returns an execution of r with a new owner token.

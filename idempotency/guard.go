@@ -20,10 +20,10 @@ import (
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
 	txStore txStore      // nil unless the Guard is transactional
-	records recordGetter // whichever of store and txStore is set
-	config  Config
+	records recordGetter // whichever of store and txStore is set; used by Lookup and Resolve
+	config  Config       // the settings, with defaults applied
 
-	servesHTTP    bool          // this Guard is a view: a copy for package httpguard
+	servesHTTP    bool          // this is httpguard's copy of a Guard, whose calls are HTTP requests
 	duplicateWait time.Duration // how long a duplicate waits for the running execution
 	windowed      bool          // this view identifies records by content; see withWindow
 

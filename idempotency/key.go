@@ -88,6 +88,7 @@ func ParseKey(text string) (Key, error) {
 	return k, k.Validate()
 }
 
+// appendEscaped appends part, a field of a Key, to b with the percent-encoding of [Key.String].
 func appendEscaped(b []byte, part string) []byte {
 	const digits = "0123456789ABCDEF"
 	for i := range len(part) {

@@ -9,14 +9,14 @@ import (
 
 // A leaseCall is one call of Do on a Guard that has a Store, and so owns records under a lease.
 type leaseCall struct {
-	guard   *Guard
-	request Request
+	guard   *Guard  // the Guard that was called
+	request Request // the request being served
 
 	ex      *Execution    // the execution for the latest claim; nil before the first
 	claimed clock.Instant // just before the latest claim was sent
 }
 
-// do implements [Guard.Do].
+// do implements [Guard.Do]: it claims the key, then runs fn, takes over, or answers a duplicate.
 func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	if err := ctx.Err(); err != nil {
 		return Result{}, Info{}, contextError(ctx)
@@ -45,6 +45,7 @@ func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	return g.takeOver(ctx, ex, c.claimed, claim.Record, fn)
 }
 
+// claim tries to claim the key in the store for a new execution, which it saves in c.ex.
 func (c *leaseCall) claim(ctx context.Context) (Claim, error) {
 	c.ex = c.guard.newExecution(c.request)
 	c.claimed = c.guard.config.Clock.Now()
@@ -57,13 +58,14 @@ func (c *leaseCall) claim(ctx context.Context) (Claim, error) {
 	return claim, err
 }
 
+// undoClaim abandons the latest claim, if any, so that it does not block the key.
 func (c *leaseCall) undoClaim(ctx context.Context) {
 	if c.ex != nil {
 		c.guard.abandonUncertainClaim(ctx, c.ex)
 	}
 }
 
-// claimRecord calls Store.Claim. It does not call the Claimed hook.
+// claimRecord claims r's key for owner in the store, with retries, but without the Claimed hook.
 func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim, error) {
 	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
 		return g.store.Claim(ctx, g.claimRequest(r, owner))

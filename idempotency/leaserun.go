@@ -92,6 +92,7 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	return result, info, maskNoEffect(err)
 }
 
+// complete stores r as the result of ex, which marks its record SUCCESS.
 func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
 	request := ex.Completion(r)
 	return g.callStore(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
@@ -129,6 +130,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 	return g.storeUnknown(ctx, ex, reason, pause)
 }
 
+// storeUnknown marks the record of ex UNKNOWN for pause, and does not recreate a missing one.
 func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
 	return g.callStore(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
 		return g.store.MarkUnknown(ctx, UnknownRequest{

@@ -46,7 +46,7 @@ func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant)
 	return last.pollFailed || sinceRenewal >= lifetime
 }
 
-// vanishedClaim returns the Undecided claim that duplicates get if mayHaveVanished reports true.
+// vanishedClaim returns the Undecided claim for duplicates whose awaited record may have been lost.
 func vanishedClaim(last Claim) Claim {
 	last.Outcome = Undecided
 	last.Left = minRetryAfter

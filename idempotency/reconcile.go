@@ -47,9 +47,9 @@ func RunAgain(context.Context, Record) (Verdict, error) { return DidNotHappen(),
 // A Verdict states whether earlier attempts at an operation took effect. The
 // zero value is equivalent to [CannotTell].
 type Verdict struct {
-	kind   verdictKind
-	result Result // set by Happened
-	reason string // set by CannotTell
+	kind   verdictKind // happened, didNotHappen or cannotTell
+	result Result      // the operation's result; set by Happened
+	reason string      // why the outcome is unknown; set by CannotTell
 }
 
 type verdictKind uint8

@@ -13,8 +13,8 @@ import (
 // renewer renews the lease of one execution. It cancels the execution's context
 // when the lease is lost or ExecTimeout elapses.
 type renewer struct {
-	guard *Guard
-	ex    *Execution
+	guard *Guard                  // provides the store and the settings
+	ex    *Execution              // the execution whose lease is renewed
 	end   context.CancelCauseFunc // cancels the execution's context
 
 	begun     clock.Instant // when the execution started
@@ -69,6 +69,7 @@ func (r *renewer) run(work context.Context) {
 	}
 }
 
+// A renewerAction is a renewer's next step: wait, renew, or cancel after a lapse or a timeout.
 type renewerAction uint8
 
 const (
@@ -139,6 +140,7 @@ func (r *renewer) lapseError() error {
 	return fmt.Errorf("%w: %s: %v", ErrLeaseLost, lapse, r.err)
 }
 
+// reportLoss cancels the execution with err, the reason for losing its lease, and calls Trace.Lost.
 func (r *renewer) reportLoss(ctx context.Context, err error) {
 	r.end(err)
 	r.guard.config.Trace.lost(ctx, r.ex, err)

@@ -26,6 +26,7 @@ const (
 	sealed     = 's'
 )
 
+// encode returns the unencrypted stored form of r: a format byte, followed by r.Response.
 func (r Result) encode() []byte {
 	form := byte(replayable)
 	if r.Tombstone {

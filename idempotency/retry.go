@@ -11,11 +11,11 @@ import (
 
 // retryPolicy limits the number of tries and the total duration of a store call.
 type retryPolicy struct {
-	tries   int           // maximum, including the first
-	timeout time.Duration // for all tries together
+	tries   int           // maximum number of tries, including the first
+	timeout time.Duration // time limit for all tries together
 }
 
-// defaultRetry returns the policy for store calls whose outcome matters.
+// defaultRetry returns the policy for store calls whose outcome matters: 3 tries in StoreTimeout.
 func (g *Guard) defaultRetry() retryPolicy { return retryPolicy{3, g.config.StoreTimeout} }
 
 // callStore performs a store call, which is safe to repeat. It retries within the limits of p until
@@ -26,8 +26,8 @@ func (g *Guard) callStore(ctx context.Context, operation, name string, p retryPo
 	return err
 }
 
-// queryStore is like callStore for a call that returns a value. A try that timed
-// out may still finish, so tries must not return values through a shared variable.
+// queryStore performs a store call with the retries of p, traces it, and returns its value. A try
+// that timed out may still finish, so tries must not return values through a shared variable.
 func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p retryPolicy, call func(context.Context) (T, error)) (T, error) {
 	begun := g.config.Clock.Now()
 	pause := p.timeout / 64

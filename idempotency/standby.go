@@ -18,7 +18,7 @@ var errStandbyStalled = errors.New("too many replays are waiting for the standby
 type standbyWaits struct {
 	mu      sync.Mutex // guards the fields below
 	n       int        // replays that are waiting
-	stalled bool       // a surplus wait timed out, so others fail at once until a wait succeeds or all end
+	stalled bool       // an over-limit wait timed out, so such waits fail at once until any wait succeeds or all end
 }
 
 // begin counts a replay's wait for a standby, and reports whether it is surplus: other such waits
@@ -35,7 +35,7 @@ func (w *standbyWaits) begin(conns int) (surplus bool, err error) {
 	return surplus, nil
 }
 
-// end stops counting a wait whose result is err, and updates w.stalled.
+// end stops counting a replay's wait for a standby. Its result, err, may set or clear w.stalled.
 func (w *standbyWaits) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -48,7 +48,8 @@ func (w *standbyWaits) end(err error) {
 	}
 }
 
-// stallTimeout returns the short timeout for a surplus wait for the standby, and for retainRecord.
+// stallTimeout returns how long a replay waits for a standby if such waits already hold half of the
+// pool turns. It also limits the wait in retainRecord.
 func (g *Guard) stallTimeout() time.Duration { return min(time.Second, g.config.StoreTimeout/2) }
 
 // awaitStandby ends tx, and returns nil once a standby has its record, which may then be replayed.

@@ -92,10 +92,10 @@ type Filter struct {
 // Resolver is an optional interface for a [Store] that supports manual
 // resolution of UNKNOWN records. It is used by [Guard.Resolve].
 type Resolver interface {
-	// Resolve marks an UNKNOWN record SUCCESS with r.Response if r.Happened is
-	// true, and deletes it otherwise. The previous owner loses ownership.
-	// Unless the record is UNKNOWN and its attempt number is r.Attempt, Resolve
-	// changes nothing and returns [ErrNotUnknown].
+	// Resolve marks an UNKNOWN record SUCCESS with r.Response if r.Happened is true, and deletes it
+	// otherwise. The previous owner loses ownership. Unless the record is UNKNOWN and its attempt
+	// number is r.Attempt, Resolve changes nothing and returns [ErrNotUnknown]. The store of a
+	// transactional Guard also treats an IN_PROGRESS record as UNKNOWN if its lease has expired.
 	Resolve(ctx context.Context, r Resolution) error
 }
 

@@ -10,14 +10,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
+// A txStore begins the transactions of a transactional Guard, and claims keys in them.
 type txStore = guardaccess.TxStore[ClaimRequest, Claim, Key, Record]
 
 // A txCall is one call of a transactional Guard. The claim, the operation's writes and the
 // result commit together or not at all. So there is no lease, and no store call is repeated:
 // after a failure, the transaction that it belonged to is gone.
 type txCall struct {
-	guard      *Guard
-	request    Request
+	guard      *Guard          // the transactional Guard that was called
+	request    Request         // the request being served
 	unrecorded bool            // the request has no key, and gets only a transaction, without a record
 	caller     context.Context // the context passed to Do
 	arrived    clock.Instant   // when the call began
@@ -31,7 +32,8 @@ type txCall struct {
 	replay atomic.Pointer[guardaccess.ReplayTx]
 }
 
-// do implements [Guard.Do].
+// do implements [Guard.Do]: it claims the key in a transaction, then runs fn or answers a
+// duplicate.
 func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	if err := c.validate(ctx); err != nil {
 		return Result{}, Info{}, err

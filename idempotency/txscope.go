@@ -12,8 +12,8 @@ import (
 // A txScope implements [guardaccess.Scope]. It holds an operation's locks from pgstore.Hold and its
 // AfterCommit functions until its transaction ends.
 type txScope struct {
-	guard  *Guard
-	tx     guardaccess.Tx
+	guard  *Guard                  // the Guard that runs the operation
+	tx     guardaccess.Tx          // the operation's transaction
 	ctx    context.Context         // the context passed to the operation
 	cancel context.CancelCauseFunc // cancels ctx, which interrupts tx
 
@@ -22,7 +22,7 @@ type txScope struct {
 	mu       sync.Mutex // guards the fields below
 	returned bool       // the operation has returned
 	waiting  bool       // Hold is waiting for locks
-	locks    *heldLocks // nil until Hold succeeds
+	locks    *heldLocks // the locks taken by pgstore.Hold; nil until it succeeds
 	mistake  error      // how the operation misused Hold; if set, it forces a rollback
 }
 
@@ -63,6 +63,7 @@ func (s *txScope) run(ex *Execution, fn Func) (Result, error) {
 	return fn(s.ctx, ex)
 }
 
+// Handle returns the driver's transaction, for pgstore.Tx and pgstore.TxPgx.
 func (s *txScope) Handle() any { return s.tx.Handle() }
 
 func (s *txScope) AfterCommit(ctx context.Context, f func(context.Context)) {
@@ -74,6 +75,7 @@ func (s *txScope) AfterCommit(ctx context.Context, f func(context.Context)) {
 	})
 }
 
+// Hold acquires locks with lock, and keeps them until the transaction ends; see pgstore.Hold.
 func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
 	if err := s.beginWait(); err != nil {
 		return err

@@ -52,6 +52,7 @@ type unknownTracker struct {
 	keys keySet     // records whose outcome was unknown at the latest sweep; replaced, never modified
 }
 
+// latest returns the keys of the records whose outcome was unknown at the latest sweep.
 func (u *unknownTracker) latest() keySet {
 	u.mu.Lock()
 	defer u.mu.Unlock()

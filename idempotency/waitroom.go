@@ -10,23 +10,24 @@ import (
 
 // A roomID identifies the duplicates that can share a waitRoom, because their claims get one outcome.
 type roomID struct {
-	key         Key
-	fingerprint fingerprint.Print // empty if the Guard is transactional
+	key         Key               // the key that the duplicates share
+	fingerprint fingerprint.Print // of their requests; empty if the Guard is transactional
 }
 
 // A waitRoom holds this process's duplicates of one running execution. One of them at a time polls
 // the store for all.
 type waitRoom struct {
-	id      roomID
-	members int // number of calls that wait in the room; guarded by waitRooms.mu
+	id      roomID // the room's key in waitRooms.open
+	members int    // number of calls that wait in the room; guarded by waitRooms.mu
 
 	pollLock chan struct{} // a mutex: full while one waiting call polls the store for all
 	polled   clock.Instant // when the latest poll of the store ended; guarded by pollLock
 
-	result  atomic.Pointer[pollResult] // of the latest poll
+	result  atomic.Pointer[pollResult] // what the latest poll of the store showed
 	decided chan struct{}              // closed once a poll finds no execution in progress
 }
 
+// latest returns the result of the room's latest poll of the store.
 func (r *waitRoom) latest() pollResult { return *r.result.Load() }
 
 // waitRooms holds a waitRoom for each running execution that has duplicates waiting in this process.
@@ -65,7 +66,8 @@ func (w *waitRooms) joinOpen(id roomID) *waitRoom {
 	return room
 }
 
-// join is like joinOpen, but creates a missing room, with s as its first poll result.
+// join adds the caller to the duplicates that wait in the room for id, and returns that room. It
+// creates a missing room, with s as its first poll result.
 func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,6 +84,7 @@ func (w *waitRooms) join(id roomID, s pollResult) *waitRoom {
 	return room
 }
 
+// leave removes the caller from the duplicates in room, and forgets the room once it is empty.
 func (w *waitRooms) leave(room *waitRoom) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -30,7 +30,7 @@ type Store struct {
 // record adds the store's private fields to an idempotency.Record.
 type record struct {
 	idempotency.Record
-	owner      idempotency.Token
+	owner      idempotency.Token // token of the claim that owns the record
 	priorState idempotency.State // state before the takeover; zero if the owner created the record
 }
 
@@ -64,6 +64,7 @@ func (s *Store) lookup(k idempotency.Key, now time.Time) *record {
 // claim adds at most one record, so eviction outpaces growth.
 const evictionSampleSize = 4
 
+// evictExpired checks up to evictionSampleSize arbitrary records, and deletes the expired ones.
 func (s *Store) evictExpired(now time.Time) {
 	n := 0
 	for k := range s.records {
@@ -126,6 +127,7 @@ func (rec *record) assignOwner(r idempotency.ClaimRequest, now time.Time) {
 	rec.setLease(now, r.Lease, r.Retention)
 }
 
+// setLease makes the lease end at now plus lease, and keeps the record for at least retention.
 func (rec *record) setLease(now time.Time, lease, retention time.Duration) {
 	rec.LeaseUntil = now.Add(lease)
 	rec.extendRetention(now, retention)

@@ -15,14 +15,14 @@ import (
 // minVersion is the oldest PostgreSQL version that supports the statements.
 const minVersion = 120000
 
-// serverInfo holds the result of check.sql.
+// serverInfo holds the settings and state of the server that Check validates; see check.sql.
 type serverInfo struct {
-	version                                       int // server_version_num
-	isStandby                                     bool
+	version                                       int    // server_version_num
+	isStandby                                     bool   // the server is in recovery
 	readOnly                                      string // the setting transaction_read_only
 	isolation                                     string // the setting default_transaction_isolation
-	syncCommit, fsync, fullPageWrites, searchPath string // the server's settings, as text
-	standbyCount                                  int    // not counting backups and logical subscribers
+	syncCommit, fsync, fullPageWrites, searchPath string // the PostgreSQL setting that the name stands for
+	standbyCount                                  int    // standbys, without backups and logical subscribers
 	standbyNames                                  string // the setting synchronous_standby_names
 	persistence                                   string // the table's relpersistence, or "" if it is missing
 }

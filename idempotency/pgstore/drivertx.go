@@ -38,10 +38,11 @@ type sqlTx struct {
 	// abort cancels the context of tx. There is no other way to stop a Commit or Rollback.
 	abort context.CancelFunc
 
-	rollbackOnce sync.Once // lets both Interrupt and rollback roll back
-	rollbackErr  error
+	rollbackOnce sync.Once // calls tx.Rollback only once, for both Interrupt and rollback
+	rollbackErr  error     // the result of tx.Rollback
 }
 
+// beginSQL begins a transaction on db. ctx limits only this call, not the transaction.
 func beginSQL(ctx context.Context, db *sql.DB, level sql.IsolationLevel) (driverTx, error) {
 	lifetime, abort := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, abort)
@@ -56,6 +57,7 @@ func beginSQL(ctx context.Context, db *sql.DB, level sql.IsolationLevel) (driver
 	return &sqlTx{tx: tx, abort: abort}, nil
 }
 
+// Handle returns the *sql.Tx that operations get from [Tx].
 func (t *sqlTx) Handle() any { return t.tx }
 
 // Interrupt rolls back, which frees the connection. It is safe while the operation uses tx.

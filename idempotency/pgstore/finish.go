@@ -80,7 +80,7 @@ func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Exec
 // An execFunc executes a statement in the caller's transaction.
 type execFunc func(ctx context.Context, statement string, args ...any) (sql.Result, error)
 
-// completeWith implements CompleteTx and CompletePgx.
+// completeWith stores result in the record of ex through exec, for CompleteTx and CompletePgx.
 func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
 	err := checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))

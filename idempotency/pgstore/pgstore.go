@@ -103,9 +103,9 @@ type Config struct {
 // [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
 // use.
 type Store struct {
-	pool  *sql.DB
-	db    querier // runs the statements: pool, or a connection or transaction during Check
-	stmts statements
+	pool  *sql.DB    // the database passed to New
+	db    querier    // runs the statements: pool, or a connection or transaction during Check
+	stmts statements // the SQL for the table of records
 }
 
 // querier holds the methods common to [sql.DB], [sql.Conn] and [sql.Tx].
@@ -140,12 +140,14 @@ func (s *Store) Schema() string { return s.stmts.schema }
 
 // recordRow holds the columns of one record.
 type recordRow struct {
-	fingerprint, state, owner, holder, reason string
-	leaseUntil, startedAt, expiresAt          time.Time
-	attempt                                   int64
-	response                                  []byte
+	fingerprint, state, owner, holder, reason string    // as in idempotency.Record; owner is the owner's Token
+	leaseUntil, startedAt, expiresAt          time.Time // as in idempotency.Record, by the server's clock
+	attempt                                   int64     // starts at 1, and increases with each takeover
+	response                                  []byte    // the encoded result to replay
 
-	takenOver sql.NullString // state before the last takeover or, if SUCCESS, synchronousMark
+	// takenOver is the state before the last takeover. In a SUCCESS record, it is synchronousMark
+	// if replays must wait for a standby.
+	takenOver sql.NullString
 }
 
 // scanTargets returns the arguments for Scan, in column order.

@@ -112,10 +112,11 @@ func connsToCompare(pool sql.DBStats) int {
 // A sessionsResult lists the process IDs of the sessions that served one connection.
 type sessionsResult struct {
 	pids []int // server process IDs, without consecutive repeats; empty after an error or a timeout
-	err  error
+	err  error // why the connection could not be taken or queried
 }
 
-// awaitSessions waits for result, but no longer than wait.
+// awaitSessions returns a connection's session IDs from result, or none after wait or if ctx is
+// done.
 func awaitSessions(ctx context.Context, wait time.Duration, result <-chan sessionsResult) sessionsResult {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

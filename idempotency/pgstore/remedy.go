@@ -42,7 +42,7 @@ func addRemedy(err error) error {
 	return err
 }
 
-// addBeginRemedy is like addRemedy for a failure to begin a transaction.
+// addBeginRemedy appends a fix to the error of a BEGIN that a statement pooler or standby refused.
 func addBeginRemedy(err error) error {
 	if sqlState(err) == "08P01" && strings.Contains(err.Error(), "statement pooling") { // PgBouncer has one code for all errors
 		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)

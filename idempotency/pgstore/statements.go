@@ -40,10 +40,11 @@ const columns = "fingerprint, state, owner, lease_until, attempt, started_at, ta
 // statements holds a Store's SQL, with the table name substituted.
 type statements struct {
 	table         string // the table's quoted name
-	listOpen      string // SQL like list, for only the records that are not SUCCESS
-	deleteExpired string // SQL from expired.sql
+	listOpen      string // SQL that reads a page of the records that are not SUCCESS
+	deleteExpired string // SQL that deletes a batch of expired records
 
-	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, check string // SQL from NAME.sql
+	// Each holds the SQL of the Store method of its name (unknown: MarkUnknown), from NAME.sql.
+	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, check string
 }
 
 // buildStatements returns the statements for table. Its error continues a

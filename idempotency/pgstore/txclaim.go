@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
+// Begin begins a transaction for an operation that has no key, and therefore no record.
 func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
@@ -24,6 +25,9 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 	return &operationTx{driverTx: tx}, nil
 }
 
+// Claim begins a transaction and claims r.Key in it, with tombstone as the provisional response. It
+// returns the transaction only if the outcome is Created, or a Replay that must wait for a standby.
+// A record that expired less than expiryGrace() ago still counts.
 func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
@@ -44,7 +48,7 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 // A txClaim is the result of claiming a key in a transaction.
 type txClaim struct {
 	idempotency.Claim
-	needsStandby bool // the record has synchronousMark, so its replay must wait for a standby
+	needsStandby bool // the record's commit had to wait for a standby, so its replay must too
 }
 
 // claimIn claims the key in tx, or reports why it is taken.

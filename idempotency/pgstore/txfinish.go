@@ -27,6 +27,7 @@ func (t *operationTx) KeepsSnapshot(ctx context.Context) (bool, error) {
 	return keeps, err
 }
 
+// Commit stores response in the record, if there is one, and commits unless check then fails.
 func (t *operationTx) Commit(ctx context.Context, response []byte, check func() error) error {
 	marked, err := t.complete(ctx, response)
 	if err != nil {
@@ -52,6 +53,7 @@ func (t *operationTx) Reject(ctx context.Context, response []byte, check func() 
 	return t.Commit(ctx, response, check)
 }
 
+// Rollback undoes the writes and the claim. It returns ErrEnded if the operation itself ended t.
 func (t *operationTx) Rollback(ctx context.Context) error {
 	_, undoErr := t.exec(ctx, undoToSavepoint) // only to learn whether the transaction is still open
 	err := t.rollback(ctx)
@@ -61,9 +63,9 @@ func (t *operationTx) Rollback(ctx context.Context) error {
 	return err
 }
 
-// complete stores the response, and reports whether the record got synchronousMark. It also verifies
-// that the transaction is still the one that the guard began, because COMMIT succeeds even after
-// the operation has executed ROLLBACK.
+// complete stores the response, and reports whether it marked the record so that replays wait for a
+// standby. It also verifies that the transaction is still the one that the guard began, because
+// COMMIT succeeds even after the operation has executed ROLLBACK.
 func (t *operationTx) complete(ctx context.Context, response []byte) (marked bool, err error) {
 	r := t.claim
 	if r == nil {

@@ -46,8 +46,8 @@ func (t *operationTx) wantsMark() bool {
 // A replayTx is the transaction of a replay that must wait for a standby; see guardaccess.ReplayTx.
 type replayTx struct {
 	operationTx
-	store   *txStore
-	request idempotency.ClaimRequest
+	store   *txStore                 // begins the separate transaction of Retain
+	request idempotency.ClaimRequest // the duplicate's claim, whose Key and Retention are used by Retain
 }
 
 // beginReplay locks the row of a record with synchronousMark, so that committing tx will wait for a

@@ -65,14 +65,16 @@ func timeoutsSQL(d time.Duration) string {
 
 // txStatements holds the SQL of a transactional guard.
 type txStatements struct {
-	claimExpired    string // like claim, but also replaces an expired record
+	claimExpired    string // SQL that claims a key by inserting its record or replacing an expired one
 	tryLock         string // tries to take the key's advisory lock, which a running claim holds
 	beginUnrecorded string // sets the timeouts and savepoint of a transaction without a record
 	finish          string // replaces the claim's tombstone with the response
 	lockForReplay   string // locks a record, so that a replay's commit waits for a standby
 	retainMarked    string // extends the retention of a record whose replays wait for a standby
 
-	claim, read, resolve, deleteExpired string // SQL for the txStore method of that name
+	// These hold the SQL that claims a key by inserting its record, reads a record even if it has
+	// expired, applies an operator's verdict, and deletes a batch of expired records.
+	claim, read, resolve, deleteExpired string
 }
 
 // buildTxStatements returns the SQL for table, whose name must be qualified because an operation

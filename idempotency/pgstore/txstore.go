@@ -15,11 +15,11 @@ import (
 // A txStore implements guardaccess.TxStore and [idempotency.Resolver]. It sends every statement
 // inside a transaction, where a pooler cannot separate it from its arguments.
 type txStore struct {
-	beginTx     beginFunc
+	beginTx     beginFunc          // begins a transaction on a connection of the pool
 	maxConns    func() int         // returns the pool's connection limit, or zero
 	isolation   sql.IsolationLevel // of the operations' transactions
-	stmts       txStatements
-	ownTimeouts string // SQL that applies StoreTimeout to a transaction that runs no operation
+	stmts       txStatements       // the SQL for the table of records
+	ownTimeouts string             // SQL that applies StoreTimeout to a transaction that runs no operation
 }
 
 func (s *txStore) MaxConns() int { return s.maxConns() }
@@ -78,6 +78,9 @@ func (s *txStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Recor
 	return r.toRecord(k), nil
 }
 
+// Resolve completes or deletes a record according to an operator's verdict. It returns
+// ErrNotUnknown unless the record has r.Attempt and is UNKNOWN, or IN_PROGRESS with an expired
+// lease.
 func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	return s.transact(ctx, s.ownTimeouts, func(tx driverTx) error {
 		var n int
@@ -92,6 +95,8 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 // windowedKeyPart is the substring by which SQL recognizes the stored key of a windowed record.
 var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
+// DeleteExpired deletes up to limit expired records and returns their number. It keeps a windowed
+// record for expiryGrace after its expiry, for duplicates that were delayed.
 func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {

@@ -74,6 +74,7 @@ func New(client redis.UniversalClient, c Config) *Store {
 	return &Store{client, c.KeyPrefix + ":"}
 }
 
+// runScript runs script on the record for k, and removes the command's arguments from any error.
 func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) *redis.Cmd {
 	// The client may resend the command after a lost reply. Every script is safe to run twice.
 	cmd := script.Run(ctx, s.client, []string{s.prefix + k.String()}, args...)
