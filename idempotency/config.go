@@ -32,10 +32,9 @@ type Config struct {
 	// ExecTimeout plus Lease, and exceed UnknownRetry. If zero, 24 hours is used.
 	Retention time.Duration
 
-	// ExecTimeout limits the duration of an execution, including any call to
-	// the Reconciler. When it elapses, lease renewal stops and the execution's
-	// context is canceled with a cause that wraps [context.DeadlineExceeded].
-	// If zero, 30 seconds is used.
+	// ExecTimeout limits the duration of an execution, including any call to the Reconciler. When
+	// it elapses, lease renewal stops and the execution's context is canceled with a cause that
+	// wraps [context.DeadlineExceeded]. If zero, 30 seconds is used.
 	ExecTimeout time.Duration
 
 	// Reconciler determines whether an interrupted or failed operation took
@@ -48,10 +47,9 @@ type Config struct {
 	// record. If zero, 30 seconds is used.
 	UnknownRetry time.Duration
 
-	// StoreTimeout limits the total duration of a store call, which is tried up
-	// to three times. It must be less than Lease; otherwise a reply could
-	// arrive after the lease has expired. If zero, the smaller of 2 seconds and
-	// Lease/2 is used.
+	// StoreTimeout limits the total duration of a store call, which is tried up to three times. It
+	// must be less than Lease; otherwise a reply could arrive after the lease has expired. If zero,
+	// the smaller of 2 seconds and Lease/2 is used.
 	StoreTimeout time.Duration
 
 	// MaxResponse is the maximum size in bytes of a stored response. For a
@@ -63,9 +61,8 @@ type Config struct {
 	// it claims. If empty, the host name and process ID are used.
 	Holder string
 
-	// Seal encrypts stored responses. Once it is set, responses that were
-	// stored unencrypted cannot be replayed. If nil, responses are not
-	// encrypted.
+	// Seal encrypts stored responses. Once it is set, responses that were stored unencrypted cannot
+	// be replayed. If nil, responses are not encrypted.
 	Seal *Seal
 
 	// Clock is the local time source for renewals and timeouts. Leases always

@@ -35,10 +35,9 @@ var (
 	// when the store is unreachable for so long that the lease may expire.
 	ErrLeaseLost = errors.New("idempotency: lease lost")
 
-	// ErrStoreUnavailable indicates that a store call failed or timed out. When
-	// [Guard.Do] fails with it, that call did not execute the operation. In
-	// [Info.StoreErr], it can also mean that the operation was executed but its
-	// outcome may not have been stored.
+	// ErrStoreUnavailable indicates that a store call failed or timed out. When [Guard.Do] fails
+	// with it, that call did not execute the operation. In [Info.StoreErr], it can also mean that
+	// the operation was executed but its outcome may not have been stored.
 	ErrStoreUnavailable = errors.New("idempotency: store unavailable")
 
 	// ErrNotFound indicates that the store has no record for the key.
@@ -87,9 +86,8 @@ func contextError(ctx context.Context) error {
 // wraps [ErrInProgress]. The record of a transactional Guard is invisible until
 // it commits, so Age and StartedAt are then zero.
 type InProgressError struct {
-	// RetryAfter is the suggested delay before retrying. It is the smaller of
-	// Age and the time left on the owner's lease, but never less than one
-	// second.
+	// RetryAfter is the suggested delay before retrying. It is the smaller of Age and the time left
+	// on the owner's lease, but never less than one second.
 	RetryAfter time.Duration
 
 	// Age is how long ago the key was first claimed.

@@ -8,8 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// An Execution describes one call of a [Func]. It is valid until the Func
-// returns.
+// An Execution describes one call of a [Func]. It is valid until the Func returns.
 type Execution struct {
 	// Key identifies the operation.
 	Key Key

@@ -8,15 +8,13 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// A Guard executes operations once per key and replays their results. Create
-// one with [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard] or
-// [New].
+// A Guard executes operations once per key and replays their results. Create one with
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard] or [New].
 //
-// It is safe for concurrent use and does not need to be closed. Its goroutines
-// outlive a method call only if a store call was canceled or timed out before
-// the store replied, or while a transactional Guard deletes expired records,
-// keeps locks after an unconfirmed commit, or extends the record of a failed
-// replay; see [Guard.Wait].
+// It is safe for concurrent use and does not need to be closed. Its goroutines outlive a method
+// call only if a store call was canceled or timed out before the store replied, or while a
+// transactional Guard deletes expired records, keeps locks after an unconfirmed commit, or extends
+// the record of a failed replay; see [Guard.Wait].
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
 	txStore txStore      // nil unless the Guard is transactional
@@ -53,11 +51,10 @@ type guardState struct {
 //	   │                 ▼   │ take over and reconcile first
 //	   └──resolved─── UNKNOWN ───resolved───▶ SUCCESS
 //
-// The call that claimed a record is its owner. IN_PROGRESS is ambiguous: the
-// owner may be running, may have crashed, or may have succeeded without storing
-// its result. The owner therefore holds a lease, measured on the store's clock,
-// and renews it while running. If the lease expires, one retry takes over the
-// record and calls the [Reconciler], which checks the application's source of
+// The call that claimed a record is its owner. IN_PROGRESS is ambiguous: the owner may be running,
+// may have crashed, or may have succeeded without storing its result. The owner therefore holds a
+// lease, measured on the store's clock, and renews it while running. If the lease expires, one
+// retry takes over the record and calls the [Reconciler], which checks the application's source of
 // truth:
 //
 //   - If the operation took effect, its result is stored and replayed.
@@ -78,9 +75,8 @@ type guardState struct {
 // transaction; see
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
 //
-// A lease does not prevent stale writes. An execution's context is canceled
-// when its lease is lost, but that may be too late, and a paused process cannot
-// observe the cancellation.
+// A lease does not prevent stale writes. An execution's context is canceled when its lease is lost,
+// but that may be too late, and a paused process cannot observe the cancellation.
 func New(s Store, c Config) (*Guard, error) {
 	if s == nil {
 		return nil, invalidf("store is nil")
@@ -97,9 +93,8 @@ type Request struct {
 	// Key identifies the operation. Retries must use the same key.
 	Key Key
 
-	// Fingerprint identifies the request's content, so that reuse of the key
-	// for a different request can be detected. It must not be empty. See
-	// package [fingerprint].
+	// Fingerprint identifies the request's content, so that reuse of the key for a different
+	// request can be detected. It must not be empty. See package [fingerprint].
 	Fingerprint fingerprint.Print
 
 	// Alternates lists fingerprints of the same request under other scheme
@@ -169,10 +164,9 @@ type Info struct {
 	StoreErr error
 }
 
-// Do executes fn if r.Key is unused, and otherwise returns the stored result of
-// the earlier execution. Among concurrent calls with the same key, across all
-// processes that share the store, only one executes fn. The others do not wait
-// for it.
+// Do executes fn if r.Key is unused, and otherwise returns the stored result of the earlier
+// execution. Among concurrent calls with the same key, across all processes that share the store,
+// only one executes fn. The others do not wait for it.
 //
 // Do tries to store the outcome before returning, and returns fn's result and
 // error even if that fails. [Info.Stored] reports whether it succeeded. If fn

@@ -12,14 +12,12 @@ import (
 // fields still fit in a PostgreSQL index entry.
 const maxPart = 255
 
-// A Key identifies one operation across all of its retries. No field may be
-// empty.
+// A Key identifies one operation across all of its retries. No field may be empty.
 //
 // A Key is not a lock key: many operations can compete for one lock, and a
 // Key's record is typically kept for hours after any lease has expired.
 type Key struct {
-	// Operation names the kind of operation, such as "orders" or
-	// "POST /orders".
+	// Operation names the kind of operation, such as "orders" or "POST /orders".
 	Operation string
 
 	// Principal identifies the user or tenant that made the request. It must be

@@ -6,20 +6,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// A Reconciler determines whether earlier attempts at an operation took effect
-// by querying the source of truth, such as an orders table or a payment
-// provider. A [Guard] calls it before executing an interrupted or failed
-// operation again. The record r provides the key, the number of the new
-// attempt, and the start time of the first. Clients choose their keys, so look
-// for the effect by both r.Key.Principal and r.Key.Value, or one user can
-// receive another's result. If the Guard serves several operations, match
-// r.Key.Operation too.
+// A Reconciler determines whether earlier attempts at an operation took effect by querying the
+// source of truth, such as an orders table or a payment provider. A [Guard] calls it before
+// executing an interrupted or failed operation again. The record r provides the key, the number of
+// the new attempt, and the start time of the first. Clients choose their keys, so look for the
+// effect by both r.Key.Principal and r.Key.Value, or one user can receive another's result. If the
+// Guard serves several operations, match r.Key.Operation too.
 //
-// A Reconciler returns [Happened], [DidNotHappen] or, if in doubt,
-// [CannotTell]. An error is treated as CannotTell. It runs under the new
-// owner's lease, and ctx is canceled if that lease is lost or
-// [Config.ExecTimeout] elapses. It may be called repeatedly and must not have
-// side effects.
+// A Reconciler returns [Happened], [DidNotHappen] or, if in doubt, [CannotTell]. An error is
+// treated as CannotTell. It runs under the new owner's lease, and ctx is canceled if that lease is
+// lost or [Config.ExecTimeout] elapses. It may be called repeatedly and must not have side effects.
 //
 // # When DidNotHappen is safe
 //
@@ -35,9 +31,8 @@ import (
 // If executing the operation twice is harmless, use [RunAgain].
 type Reconciler func(ctx context.Context, r Record) (Verdict, error)
 
-// RunAgain is a [Reconciler] that lets a retry execute the operation again: at
-// once after a failure, and when the lease expires after a crash. A completed
-// operation is still replayed.
+// RunAgain is a [Reconciler] that lets a retry execute the operation again: at once after a
+// failure, and when the lease expires after a crash. A completed operation is still replayed.
 //
 // Use it only for operations that are safe to repeat, even while the first
 // attempt still runs, such as a call to a provider that deduplicates by a key
@@ -68,9 +63,8 @@ func Happened(r Result) Verdict { return Verdict{kind: happened, result: r} }
 // and that none can take effect later. See [Reconciler] for when this is safe.
 func DidNotHappen() Verdict { return Verdict{kind: didNotHappen} }
 
-// CannotTell returns a Verdict stating that the outcome is unknown, with a
-// human-readable reason. The record becomes UNKNOWN and can be reconciled again
-// after [Config.UnknownRetry].
+// CannotTell returns a Verdict stating that the outcome is unknown, with a human-readable reason.
+// The record becomes UNKNOWN and can be reconciled again after [Config.UnknownRetry].
 func CannotTell(reason string) Verdict { return Verdict{reason: reason} }
 
 // String returns "happened", "did_not_happen" or "cannot_tell".

@@ -15,12 +15,10 @@ const (
 	// stopped without storing an outcome.
 	StateInProgress State = iota + 1
 
-	// StateSuccess means that the operation completed and the record holds its
-	// result.
+	// StateSuccess means that the operation completed and the record holds its result.
 	StateSuccess
 
-	// StateUnknown means that the operation was attempted and may or may not
-	// have taken effect.
+	// StateUnknown means that the operation was attempted and may or may not have taken effect.
 	StateUnknown
 )
 
@@ -45,16 +43,13 @@ const (
 	// should execute the operation.
 	Created Outcome = iota
 
-	// InProgress means that another owner holds an unexpired lease on the
-	// record.
+	// InProgress means that another owner holds an unexpired lease on the record.
 	InProgress
 
-	// Replay means that the operation already completed and the record holds
-	// its response.
+	// Replay means that the operation already completed and the record holds its response.
 	Replay
 
-	// Mismatch means that the key was used for a request with a different
-	// fingerprint.
+	// Mismatch means that the key was used for a request with a different fingerprint.
 	Mismatch
 
 	// Takeover means that the caller now owns an unfinished record whose lease
@@ -76,8 +71,7 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", o)
 }
 
-// A Record is the stored state of an operation. Its times come from the store's
-// clock.
+// A Record is the stored state of an operation. Its times come from the store's clock.
 type Record struct {
 	// Key identifies the operation.
 	Key Key
@@ -89,12 +83,10 @@ type Record struct {
 	// [Takeover], it is the state before the takeover.
 	State State
 
-	// Attempt is the attempt number. It starts at 1 and increases with each
-	// takeover.
+	// Attempt is the attempt number. It starts at 1 and increases with each takeover.
 	Attempt int64
 
-	// Holder is the human-readable name of the latest owner; see
-	// [Config.Holder].
+	// Holder is the human-readable name of the latest owner; see [Config.Holder].
 	Holder string
 
 	// Reason is a human-readable explanation of why the record became UNKNOWN.

@@ -11,10 +11,9 @@ type Result struct {
 	// Response is the data to replay, in a format chosen by the caller.
 	Response []byte
 
-	// Tombstone marks an operation as completed without storing its full
-	// response, for example because the response is too large or secret. A
-	// retry is not executed; it receives [ErrNotReplayable] along with any data
-	// in Response.
+	// Tombstone marks an operation as completed without storing its full response, for example
+	// because the response is too large or secret. A retry is not executed; it receives
+	// [ErrNotReplayable] along with any data in Response.
 	Tombstone bool
 }
 

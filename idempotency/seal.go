@@ -20,14 +20,12 @@ type SealKey struct {
 	Key []byte // AES key of 16, 24 or 32 bytes
 }
 
-// NewSeal returns a Seal that encrypts with first and decrypts with any of the
-// given keys. It returns an error wrapping [ErrInvalid] if a key is invalid or
-// two keys have the same ID.
+// NewSeal returns a Seal that encrypts with first and decrypts with any of the given keys. It
+// returns an error wrapping [ErrInvalid] if a key is invalid or two keys have the same ID.
 //
-// To rotate keys, deploy the new key in older to every instance. Then pass it as
-// first, and keep the previous key in older until its records have expired. If a
-// record's encryption key is missing, retries fail with [ErrNotReplayable] and the
-// operation is not executed again.
+// To rotate keys, deploy the new key in older to every instance. Then pass it as first, and keep
+// the previous key in older until its records have expired. If a record's encryption key is
+// missing, retries fail with [ErrNotReplayable] and the operation is not executed again.
 func NewSeal(first SealKey, older ...SealKey) (*Seal, error) {
 	s := &Seal{first: first.ID, aeads: map[string]cipher.AEAD{}}
 	for _, k := range append([]SealKey{first}, older...) {

@@ -14,11 +14,10 @@ import (
 // record and measures time on the store's clock, never the caller's.
 // Implementations must be safe for concurrent use.
 //
-// Every call must be safe to repeat with the same arguments after a lost reply.
-// The repeated call preserves the effect of the first and reports the same
-// outcome, except that Complete returns [AlreadyStored]. A call whose context
-// is done before it is sent must change nothing. A call that fails later may or
-// may not have been applied.
+// Every call must be safe to repeat with the same arguments after a lost reply. The repeated call
+// preserves the effect of the first and reports the same outcome, except that Complete returns
+// [AlreadyStored]. A call whose context is done before it is sent must change nothing. A call that
+// fails later may or may not have been applied.
 //
 // A record that has reached its ExpiresAt time must be treated as missing.
 // Package storetest verifies these requirements.
@@ -48,16 +47,14 @@ type Store interface {
 	// missing, Complete recreates it, because the operation has taken effect.
 	Complete(ctx context.Context, r CompleteRequest) (Completion, error)
 
-	// MarkUnknown marks the record UNKNOWN, allows a takeover after r.Pause,
-	// and retains the record for at least r.Retention from now. It returns
-	// [ErrLeaseLost] if the record is missing, is SUCCESS, or has a different
-	// owner.
+	// MarkUnknown marks the record UNKNOWN, allows a takeover after r.Pause, and retains the record
+	// for at least r.Retention from now. It returns [ErrLeaseLost] if the record is missing, is
+	// SUCCESS, or has a different owner.
 	MarkUnknown(ctx context.Context, r UnknownRequest) error
 
-	// Abandon releases a record whose current attempt had no effect. It deletes
-	// the record if r.Owner created it or r.Reconciled is true. Otherwise an
-	// earlier attempt may have taken effect, so the record becomes UNKNOWN and
-	// can be taken over immediately.
+	// Abandon releases a record whose current attempt had no effect. It deletes the record if
+	// r.Owner created it or r.Reconciled is true. Otherwise an earlier attempt may have taken
+	// effect, so the record becomes UNKNOWN and can be taken over immediately.
 	//
 	// Abandon returns [ErrLeaseLost] if the record is SUCCESS or has a
 	// different owner. It does nothing and returns nil if the record is missing
@@ -68,18 +65,15 @@ type Store interface {
 	Get(ctx context.Context, k Key) (Record, error)
 }
 
-// Lister is an optional interface for a [Store] that can enumerate its records.
-// It is used by admin tools and [Guard.Sweep]. Listing may scan the whole
-// store.
+// Lister is an optional interface for a [Store] that can enumerate its records. It is used by admin
+// tools and [Guard.Sweep]. Listing may scan the whole store.
 type Lister interface {
-	// List returns an iterator over the records that match f, in no particular
-	// order. Records written during iteration may be skipped or yielded twice.
-	// Iteration stops after an error.
+	// List returns an iterator over the records that match f, in no particular order. Records
+	// written during iteration may be skipped or yielded twice. Iteration stops after an error.
 	List(ctx context.Context, f Filter) iter.Seq2[Record, error]
 }
 
-// A Filter selects records for [Lister.List]. The zero value matches all
-// records.
+// A Filter selects records for [Lister.List]. The zero value matches all records.
 type Filter struct {
 	// State selects records in the given state. If zero, all states match.
 	State State
@@ -114,10 +108,9 @@ type ClaimRequest struct {
 	Holder    string        // human-readable name of the caller
 }
 
-// Validate returns an error wrapping [ErrInvalid] if a required field is
-// missing or invalid. A [Store] must call it before claiming. Otherwise a
-// request with a zero Lease would create a record whose lease appears to have
-// expired.
+// Validate returns an error wrapping [ErrInvalid] if a required field is missing or invalid. A
+// [Store] must call it before claiming. Otherwise a request with a zero Lease would create a record
+// whose lease appears to have expired.
 func (r ClaimRequest) Validate() error {
 	if err := r.Key.Validate(); err != nil {
 		return err
@@ -158,8 +151,7 @@ func validateFingerprint(p fingerprint.Print) error {
 
 // A Claim is the result of [Store.Claim].
 type Claim struct {
-	// Outcome indicates whether the caller now owns the record and, if not,
-	// why.
+	// Outcome indicates whether the caller now owns the record and, if not, why.
 	Outcome Outcome
 
 	// Record is the record after the claim. For [Takeover], its State field
@@ -169,9 +161,8 @@ type Claim struct {
 	// Age is how long ago the record was first claimed.
 	Age time.Duration
 
-	// Left is the time remaining on the lease or, for an UNKNOWN record, on the
-	// retry delay. For [Created] and [Takeover], it refers to the caller's new
-	// lease.
+	// Left is the time remaining on the lease or, for an UNKNOWN record, on the retry delay. For
+	// [Created] and [Takeover], it refers to the caller's new lease.
 	Left time.Duration
 }
 
@@ -204,8 +195,7 @@ const (
 	// Stored means that the response was saved in the existing record.
 	Stored Completion = iota + 1
 
-	// Restored means that the record was missing and has been recreated with
-	// the response.
+	// Restored means that the record was missing and has been recreated with the response.
 	Restored
 
 	// AlreadyStored means that the same owner had already completed the record.
@@ -229,8 +219,7 @@ type AbandonRequest struct {
 	Reconciled bool  // whether earlier attempts are also known to have had no effect
 }
 
-// A Resolution is an operator's verdict on an UNKNOWN record, passed to
-// [Resolver.Resolve].
+// A Resolution is an operator's verdict on an UNKNOWN record, passed to [Resolver.Resolve].
 type Resolution struct {
 	Key       Key           // key of the record
 	Attempt   int64         // attempt number that the record must still have

@@ -16,11 +16,10 @@ type SweepReport struct {
 	Busy     int // records that another caller handled first
 }
 
-// Sweep reconciles interrupted operations that no retry has taken over. It
-// calls the [Reconciler] for up to limit records, longest overdue first.
-// Depending on the verdict, a record becomes SUCCESS, is deleted, or stays
-// UNKNOWN for another [Config.UnknownRetry]. Sweep never executes an operation.
-// Call it periodically, such as once a minute. Multiple processes may sweep
+// Sweep reconciles interrupted operations that no retry has taken over. It calls the [Reconciler]
+// for up to limit records, longest overdue first. Depending on the verdict, a record becomes
+// SUCCESS, is deleted, or stays UNKNOWN for another [Config.UnknownRetry]. Sweep never executes an
+// operation. Call it periodically, such as once a minute. Multiple processes may sweep
 // concurrently.
 //
 // Sweep stops at the first error and returns the counts so far. The error wraps

@@ -14,8 +14,7 @@ type Token string
 // NewToken returns a new random Token.
 func NewToken() Token { return Token(rand.Text()) }
 
-// Digest returns a short hash that identifies the token in logs and traces
-// without revealing it.
+// Digest returns a short hash that identifies the token in logs and traces without revealing it.
 func (t Token) Digest() string {
 	sum := sha256.Sum256([]byte(t))
 	return hex.EncodeToString(sum[:4])

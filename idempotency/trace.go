@@ -7,15 +7,13 @@ import (
 	"time"
 )
 
-// A Trace is a set of hooks that a [Guard] calls for logging and metrics. Any
-// hook may be nil. Hooks are called synchronously, possibly from several
-// goroutines at once, and must return quickly. Events identify a key only by
-// its operation name and digest.
+// A Trace is a set of hooks that a [Guard] calls for logging and metrics. Any hook may be nil.
+// Hooks are called synchronously, possibly from several goroutines at once, and must return
+// quickly. Events identify a key only by its operation name and digest.
 //
-// Each event carries the context of its call or execution, which gives access
-// to request values and the parent span. The context may already be canceled,
-// and hooks must not retain it. It is omitted when an event is printed, because
-// its values may be sensitive.
+// Each event carries the context of its call or execution, which gives access to request values and
+// the parent span. The context may already be canceled, and hooks must not retain it. It is omitted
+// when an event is printed, because its values may be sensitive.
 type Trace struct {
 	// Claimed is called once for each call to [Guard.Do] that contacts the
 	// store, and once for each record that [Guard.Sweep] tries to claim.
@@ -28,8 +26,7 @@ type Trace struct {
 	// configured, it is called with the verdict "cannot_tell".
 	Reconciled func(ReconcileEvent)
 
-	// Lost is called when an execution's lease is lost or could not be renewed
-	// in time.
+	// Lost is called when an execution's lease is lost or could not be renewed in time.
 	Lost func(LostEvent)
 
 	// Called is called once for each store call, after any retries.
@@ -79,8 +76,7 @@ type ReconcileEvent struct {
 	Elapsed   time.Duration // time spent in the Reconciler
 	Err       error         // error returned by the Reconciler, or nil
 
-	// Context is the context passed to the Reconciler. Hooks must not retain
-	// it.
+	// Context is the context passed to the Reconciler. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
 
@@ -96,10 +92,9 @@ type LostEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// A CallEvent describes a store call, including its retries. A transactional
-// Guard waits for a connection and begins in the step "claim", commits in
-// "complete" and rolls back in "abandon". It deletes expired records in "expire",
-// which has no Operation.
+// A CallEvent describes a store call, including its retries. A transactional Guard waits for a
+// connection and begins in the step "claim", commits in "complete" and rolls back in "abandon". It
+// deletes expired records in "expire", which has no Operation.
 type CallEvent struct {
 	Operation string        // operation name from the key
 	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get", "resolve" or "expire"
@@ -126,8 +121,7 @@ type SweepEvent struct {
 	Context context.Context `json:"-"`
 }
 
-// Join returns a Trace that calls the hooks of a and then those of b. Either may be
-// nil.
+// Join returns a Trace that calls the hooks of a and then those of b. Either may be nil.
 func Join(a, b *Trace) *Trace {
 	if a == nil || b == nil {
 		return cmp.Or(a, b)

@@ -34,8 +34,7 @@ type record struct {
 	priorState idempotency.State // state before the takeover; zero if the owner created the record
 }
 
-// New returns an empty Store that reads the time from c. If c is nil,
-// [clock.System] is used.
+// New returns an empty Store that reads the time from c. If c is nil, [clock.System] is used.
 func New(c clock.Clock) *Store {
 	if c == nil {
 		c = clock.System{}
@@ -186,8 +185,7 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (found idempotency.R
 	return found, err
 }
 
-// List implements [idempotency.Lister]. It yields a snapshot taken when
-// iteration starts.
+// List implements [idempotency.Lister]. It yields a snapshot taken when iteration starts.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for _, r := range s.listMatching(f) {

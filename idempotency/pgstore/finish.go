@@ -56,11 +56,10 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // before committing, because claims and renewals of the key block until tx
 // ends. After the commit, the [idempotency.Func] should return the same result.
 //
-// If CompleteTx returns an error, tx must be rolled back.
-// [idempotency.ErrLeaseLost] means that the record is missing, was taken over,
-// or is already complete, for example because an earlier commit succeeded but
-// its reply was lost. The Func should return that error; a retry will determine
-// the outcome.
+// If CompleteTx returns an error, tx must be rolled back. [idempotency.ErrLeaseLost] means that the
+// record is missing, was taken over, or is already complete, for example because an earlier commit
+// succeeded but its reply was lost. The Func should return that error; a retry will determine the
+// outcome.
 //
 // Under REPEATABLE READ or SERIALIZABLE isolation, CompleteTx fails with
 // SQLSTATE 40001 if the lease was renewed after the first query of tx. The Guard

@@ -10,9 +10,8 @@ import (
 // pageSize is the number of records that List reads per query.
 const pageSize = 200
 
-// List implements [idempotency.Lister]. It yields records in key order, reading
-// one page at a time. No connection is held while the caller processes a
-// record.
+// List implements [idempotency.Lister]. It yields records in key order, reading one page at a time.
+// No connection is held while the caller processes a record.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for after := ""; ; {

@@ -93,15 +93,13 @@ import (
 
 // A Config configures a [Store]. The zero value is valid.
 type Config struct {
-	// Table is the table name, in the form "table" or "schema.table". It is
-	// quoted and therefore case-sensitive. If empty, "idempotency_record" is
-	// used.
+	// Table is the table name, in the form "table" or "schema.table". It is quoted and therefore
+	// case-sensitive. If empty, "idempotency_record" is used.
 	Table string
 }
 
-// A Store is a PostgreSQL implementation of [idempotency.Store],
-// [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
-// use.
+// A Store is a PostgreSQL implementation of [idempotency.Store], [idempotency.Lister] and
+// [idempotency.Resolver]. It is safe for concurrent use.
 type Store struct {
 	pool  *sql.DB    // the database passed to New
 	db    querier    // runs the statements: pool, or a connection or transaction during Check
@@ -182,10 +180,9 @@ func parseState(name string) idempotency.State {
 // maxAttempts limits how many times a statement is run when the record changes concurrently.
 const maxAttempts = 3
 
-// Claim implements [idempotency.Store]. It normally executes a single
-// statement, which only reads if the record is complete. If an open transaction
-// has called [Store.CompleteTx] for the key, Claim blocks until that
-// transaction ends.
+// Claim implements [idempotency.Store]. It normally executes a single statement, which only reads
+// if the record is complete. If an open transaction has called [Store.CompleteTx] for the key,
+// Claim blocks until that transaction ends.
 func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err

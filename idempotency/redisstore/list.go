@@ -17,9 +17,8 @@ import (
 // scanCount is the number of keys that the server examines per SCAN call.
 const scanCount = 500
 
-// List implements [idempotency.Lister]. It uses SCAN to walk the whole keyspace
-// of the server, or of every master of a cluster, so it is suitable only for
-// admin tools and periodic sweeps.
+// List implements [idempotency.Lister]. It uses SCAN to walk the whole keyspace of the server, or
+// of every master of a cluster, so it is suitable only for admin tools and periodic sweeps.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		masters, err := s.masters(ctx)

@@ -56,17 +56,15 @@ type Config struct {
 	KeyPrefix string
 }
 
-// A Store is a Redis implementation of [idempotency.Store],
-// [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
-// use.
+// A Store is a Redis implementation of [idempotency.Store], [idempotency.Lister] and
+// [idempotency.Resolver]. It is safe for concurrent use.
 type Store struct {
 	client redis.UniversalClient
 	prefix string // starts every Redis key: Config.KeyPrefix and a colon
 }
 
-// New returns a Store that uses client. The caller is responsible for closing
-// client. The client's ContextTimeoutEnabled option must be set; otherwise
-// calls ignore context deadlines.
+// New returns a Store that uses client. The caller is responsible for closing client. The client's
+// ContextTimeoutEnabled option must be set; otherwise calls ignore context deadlines.
 func New(client redis.UniversalClient, c Config) *Store {
 	if c.KeyPrefix == "" {
 		c.KeyPrefix = "idem"

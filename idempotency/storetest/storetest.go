@@ -24,10 +24,9 @@ type Subject struct {
 	// Store is the implementation to test.
 	Store idempotency.Store
 
-	// Elapse simulates d passing on the store's clock for the record k, either
-	// by moving all of the record's times back by d or by waiting. The tests
-	// use durations of at least a minute, so their own running time is
-	// negligible.
+	// Elapse simulates d passing on the store's clock for the record k, either by moving all of the
+	// record's times back by d or by waiting. The tests use durations of at least a minute, so
+	// their own running time is negligible.
 	Elapse func(ctx context.Context, k idempotency.Key, d time.Duration) error
 
 	// Forget deletes the record k, simulating an eviction or a failover.
