@@ -9,7 +9,8 @@ import (
 	"reflect"
 )
 
-// bufferOrReject is like bufferBody, but on error it sends the problem to w and reports false.
+// bufferOrReject reads r's body, of at most limit bytes, and returns it with a copy of r from which
+// it can be read again. On error it sends a problem, whose type links to docs, and reports false.
 func bufferOrReject(w http.ResponseWriter, r *http.Request, limit int64, docs string) ([]byte, *http.Request, bool) {
 	body, r, err := bufferBody(w, r, limit)
 	if err != nil {
@@ -18,9 +19,8 @@ func bufferOrReject(w http.ResponseWriter, r *http.Request, limit int64, docs st
 	return body, r, err == nil
 }
 
-// bufferBody reads r's body and returns it with a copy of r from which it can be
-// read again. It reads at most limit bytes, regardless of Content-Length. On error
-// it returns r itself.
+// bufferBody reads r's body and returns it with a copy of r from which it can be read again. It
+// reads at most limit bytes, regardless of Content-Length. On error it returns r itself.
 func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *http.Request, error) {
 	if r.ContentLength > limit {
 		return nil, r, &http.MaxBytesError{Limit: limit}
@@ -74,8 +74,9 @@ func rewindBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// rewindUnlessReplaced calls rewindBody if r.Body is still buffered or is an http.MaxBytesReader.
-// It keeps any other replacement: the handler may rely on its type, and it may be empty on purpose.
+// rewindUnlessReplaced lets the handler read the body after a custom Operation or Fingerprint: it
+// calls rewindBody if r.Body is still buffered or is an http.MaxBytesReader. It keeps any other
+// replacement: the handler may rely on its type, and it may be empty on purpose.
 func rewindUnlessReplaced(r *http.Request, buffered *bufferedBody) {
 	if r.Body == buffered || reflect.TypeOf(r.Body) == limitedBodyType {
 		rewindBody(r, buffered)
@@ -99,7 +100,7 @@ func recoverConsumedBody(r *http.Request, hadBody bool, limit int64) ([]byte, er
 	return body, nil
 }
 
-// bodyProblem returns the problem for an error from bufferBody.
+// bodyProblem returns the problem for a body that is too large, already consumed or unreadable.
 func bodyProblem(r *http.Request, err error) problem {
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {

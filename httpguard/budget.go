@@ -21,10 +21,11 @@ const (
 // 16 times more after decompression. Holders do no I/O, so a slow client cannot delay others.
 var normalizeBudget = semaphore.NewWeighted(budgetSize)
 
-// A reservation is one request body's share of normalizeBudget.
+// A reservation is one request body's share of normalizeBudget, the process-wide limit on how many
+// bytes are being normalized at once.
 type reservation struct {
 	bodySize int64 // size of the body as received
-	heavy    bool  // the body is a form or multipart, so heavyFactor applies
+	heavy    bool  // the body is a form or multipart, so its share is multiplied by heavyFactor
 	held     int64 // bytes of normalizeBudget acquired and not yet released
 }
 

@@ -120,17 +120,17 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 // combinedLease pairs a distributed lease with a local one, which remains in effect
 // if the distributed lease is lost.
 type combinedLease struct {
-	lease Lease       // from the Locker
+	lease Lease       // the distributed lease, which rejects duplicates in all instances
 	local *localLease // rejects duplicates in this process only
 }
 
-// KeepAlive keeps both leases from expiring.
+// KeepAlive keeps the local and the distributed lease from expiring.
 func (l *combinedLease) KeepAlive() {
 	l.local.KeepAlive()
 	l.lease.KeepAlive()
 }
 
-// Release releases both leases.
+// Release releases the local lease and then the distributed one, whose error it returns.
 func (l *combinedLease) Release(ctx context.Context) error {
 	l.local.Release(ctx)
 	return l.lease.Release(ctx)
@@ -143,7 +143,8 @@ type localLease struct {
 	timer *time.Timer // calls end when the lease expires
 }
 
-// newLocalLease returns a lease that keeps attempt in the table for TTL plus margin.
+// newLocalLease returns a lease that makes this process reject duplicates of key, by keeping
+// attempt in s.attempts. It expires after s.TTL plus s.margin.
 func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
 	end := func() { s.attempts.remove(key, attempt) }
 	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}

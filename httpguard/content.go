@@ -37,7 +37,7 @@ type content struct {
 // A normalizer rewrites request bodies so that equivalent ones have the same bytes.
 type normalizer struct {
 	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
-	depth  int                 // remaining levels of multipart nesting
+	depth  int                 // how many more levels of nested multipart content may be normalized
 }
 
 // A normalization is the state of normalizing one request body.
@@ -60,7 +60,8 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 	return (&normalization{normalizer: n}).run(contentType, encoding, body)
 }
 
-// run normalizes a whole request body. It may wait for normalizeBudget.
+// run normalizes a whole request body. For a large one, it may wait for a share of the memory limit
+// normalizeBudget, which it releases before returning.
 func (n *normalization) run(contentType, encoding string, body []byte) (content, error) {
 	n.memory.bodySize = int64(len(body))
 	defer n.memory.release()
@@ -158,6 +159,7 @@ func mediaType(contentType string) string {
 	return media
 }
 
+// isJSON reports whether the media type is application/json or ends in +json.
 func isJSON(media string) bool {
 	return media == "application/json" || strings.HasSuffix(media, "+json")
 }

@@ -24,6 +24,7 @@ func delegationOf(r *http.Request) delegation {
 	return d
 }
 
+// withDelegation returns a copy of r whose context carries d, for the inner middleware to read.
 func withDelegation(r *http.Request, d delegation) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), delegationKey{}, d))
 }
@@ -38,8 +39,9 @@ func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next htt
 	serveCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
 }
 
-// offerToSubmitOnce passes to next a request that Idempotent does not guard by its key. If an outer
-// SubmitOnce left the request to Idempotent, next runs under that SubmitOnce's lock. Otherwise a
+// offerToSubmitOnce passes to next a request that i does not guard by its key. It does so directly
+// if the method is safe or an outer Idempotent already guards r. Otherwise, if an outer SubmitOnce
+// left r to Idempotent and r still has its key, r goes through that SubmitOnce's lock. Any other
 // request with a key is marked as declined, so that an inner SubmitOnce locks it.
 func (i *idempotent) offerToSubmitOnce(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	d := delegationOf(r)

@@ -10,7 +10,7 @@ import (
 type graceContext struct {
 	context.Context
 	done chan struct{} // closed when the parent is done and any delay has passed
-	err  error         // set before done is closed
+	err  error         // what Err returns; set before done is closed
 }
 
 // outlastDisconnect returns a context that is done when parent is, but delays a cancellation

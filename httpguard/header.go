@@ -46,6 +46,7 @@ func (c IdempotentConfig) allowedHeaders() map[string]bool {
 	return allowed
 }
 
+// headerSet returns the set of the given header names, in canonical form.
 func headerSet(names ...string) map[string]bool {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {

@@ -53,14 +53,12 @@ type IdempotentConfig struct {
 	// key. If empty, "Idempotency-Key" is used.
 	KeyHeader string
 
-	// ReplayHeader is the name of the response header that marks a replay, with
-	// the value "true". A header of this name is never stored. If empty,
-	// "Idempotent-Replayed" is used.
+	// ReplayHeader is the name of the response header that marks a replay, with the value "true". A
+	// header of this name is never stored. If empty, "Idempotent-Replayed" is used.
 	ReplayHeader string
 
-	// Required rejects requests that have no key with status 400. If false,
-	// they reach the handler without a check for duplicates, unless
-	// KeylessWindow is set.
+	// Required rejects requests that have no key with status 400. If false, they reach the handler
+	// without a check for duplicates, unless KeylessWindow is set.
 	Required bool
 
 	// Wait is how long a duplicate of a running request waits for that request's
@@ -68,11 +66,10 @@ type IdempotentConfig struct {
 	// effect. If Wait elapses or is zero, it gets an in-progress problem. Choose
 	// a Wait above the handler's duration and below the server's WriteTimeout.
 	//
-	// A waiting duplicate holds no database connection, and stops waiting when
-	// its client disconnects. The duplicates of a request in one process share
-	// one poll of the store, 20 times a second. A slow store can prolong the wait.
-	// If the store loses the record without failing a poll, the duplicate runs, as
-	// any retry then would.
+	// A waiting duplicate holds no database connection, and stops waiting when its client
+	// disconnects. The duplicates of a request in one process share one poll of the store, 20 times
+	// a second. A slow store can prolong the wait. If the store loses the record without failing a
+	// poll, the duplicate runs, as any retry then would.
 	Wait time.Duration
 
 	// KeylessWindow guards requests without a key, such as double clicks. They
@@ -104,10 +101,9 @@ type IdempotentConfig struct {
 	// false, the quoted and unquoted forms of a key are equivalent.
 	StrictSyntax bool
 
-	// KeyPattern is an optional pattern that keys must match after unquoting.
-	// Anchor it to match the whole key. For example, ^.{16,}$ rejects short
-	// keys, which clients are likely to reuse by accident. If nil, any key of
-	// 1 to 255 printable ASCII characters is accepted.
+	// KeyPattern is an optional pattern that keys must match after unquoting. Anchor it to match
+	// the whole key. For example, ^.{16,}$ rejects short keys, which clients are likely to reuse by
+	// accident. If nil, any key of 1 to 255 printable ASCII characters is accepted.
 	KeyPattern *regexp.Regexp
 
 	// Fingerprint computes the digest used to detect that a key was reused for
@@ -125,20 +121,17 @@ type IdempotentConfig struct {
 	// existing record may match any. If nil, one scheme with the zero
 	// [fingerprint.Config] is used.
 	//
-	// To treat different Unicode representations of a character such as é as
-	// equal, use a scheme with [fingerprint.Config.Normalize] set and a new
-	// Version.
+	// To treat different Unicode representations of a character such as é as equal, use a scheme
+	// with [fingerprint.Config.Normalize] set and a new Version.
 	//
-	// To change schemes, deploy {old, new} to every instance, then deploy {new,
-	// old}. An instance that lacks a record's scheme rejects retries as
-	// mismatches.
+	// To change schemes, deploy {old, new} to every instance, then deploy {new, old}. An instance
+	// that lacks a record's scheme rejects retries as mismatches.
 	Schemes []*fingerprint.Scheme
 
-	// Upgrading stores legacy fingerprints, which cover the raw bytes of forms,
-	// multipart uploads and compressed bodies. Set it while the store is shared
-	// with older instances that compare such bodies byte for byte; otherwise
-	// they reject retries of this instance's requests as mismatches. While it
-	// is set, this instance also requires retries of such bodies to be
+	// Upgrading stores legacy fingerprints, which cover the raw bytes of forms, multipart uploads
+	// and compressed bodies. Set it while the store is shared with older instances that compare
+	// such bodies byte for byte; otherwise they reject retries of this instance's requests as
+	// mismatches. While it is set, this instance also requires retries of such bodies to be
 	// byte-identical.
 	Upgrading bool
 
@@ -150,16 +143,14 @@ type IdempotentConfig struct {
 	// mismatched requests. The default is [Draft].
 	Statuses Statuses
 
-	// StatusURL returns a URL where the client can check the status of the
-	// operation. It is sent as the Location header when a retry finds the
-	// operation in progress or its outcome unknown. If nil, or if the request
-	// has no key, the header is omitted.
+	// StatusURL returns a URL where the client can check the status of the operation. It is sent as
+	// the Location header when a retry finds the operation in progress or its outcome unknown. If
+	// nil, or if the request has no key, the header is omitted.
 	StatusURL func(r *http.Request, k idempotency.Key) string
 
-	// Current returns the response to replay in place of the stored one. Use it
-	// if retries must show the current state of a resource. If it returns an
-	// error, the client receives status 503. If nil, the stored response is
-	// replayed byte for byte.
+	// Current returns the response to replay in place of the stored one. Use it if retries must
+	// show the current state of a resource. If it returns an error, the client receives status 503.
+	// If nil, the stored response is replayed byte for byte.
 	Current func(r *http.Request, stored Response) (Response, error)
 
 	// RunDegraded runs the handler even if the store is unavailable. In that
@@ -172,11 +163,10 @@ type IdempotentConfig struct {
 	// value does not stop a double click during an outage.
 	RunDegraded bool
 
-	// StrictPersist replaces the handler's response with status 503 if storing
-	// it fails, unless it exceeded MaxResponse and was already sent. If false,
-	// the client receives the handler's response. Either way, retries may find
-	// the key in progress until the lease expires, after which the Reconciler
-	// is called.
+	// StrictPersist replaces the handler's response with status 503 if storing it fails, unless it
+	// exceeded MaxResponse and was already sent. If false, the client receives the handler's
+	// response. Either way, retries may find the key in progress until the lease expires, after
+	// which the Reconciler is called.
 	//
 	// StrictPersist cannot be combined with RunDegraded. It has no effect on a
 	// transactional guard, which never sends a success that is not stored.
@@ -186,31 +176,26 @@ type IdempotentConfig struct {
 	// are rejected with status 413. If zero, the limit is 1 MiB.
 	MaxBody int64
 
-	// MaxResponse is the maximum size of a stored response in bytes, including
-	// headers. It should equal the guard's [idempotency.Config.MaxResponse]. If
-	// zero, the limit is 1 MiB.
+	// MaxResponse is the maximum size of a stored response in bytes, including headers. It should
+	// equal the guard's [idempotency.Config.MaxResponse]. If zero, the limit is 1 MiB.
 	//
-	// A larger response is streamed to the first client in full. Retries
-	// receive a replay-unavailable problem (status 409) with the original
-	// Location header.
+	// A larger response is streamed to the first client in full. Retries receive a
+	// replay-unavailable problem (status 409) with the original Location header.
 	//
 	// With a transactional guard, a larger response is rolled back and replaced
 	// with status 500. The guard's limit is then both the default and the maximum.
 	MaxResponse int64
 
-	// StoreHeaders lists additional response headers to store and replay. The
-	// following are stored by default: Content-Type, Content-Language,
-	// Content-Encoding, Content-Disposition, Content-Location,
-	// X-Content-Type-Options, Location, ETag, Last-Modified, Link and Vary.
-	// Headers specific to a connection, time, trace or session, such as Date
-	// and Set-Cookie, are never stored, even if listed. Letter case and spaces
-	// do not matter.
+	// StoreHeaders lists additional response headers to store and replay. The following are stored
+	// by default: Content-Type, Content-Language, Content-Encoding, Content-Disposition,
+	// Content-Location, X-Content-Type-Options, Location, ETag, Last-Modified, Link and Vary.
+	// Headers specific to a connection, time, trace or session, such as Date and Set-Cookie, are
+	// never stored, even if listed. Letter case and spaces do not matter.
 	StoreHeaders []string
 
-	// Redact, if non-nil, removes sensitive data such as card numbers from a
-	// response before it is stored. The first client receives the original
-	// response; retries receive the redacted one. To encrypt stored responses,
-	// see [idempotency.Config.Seal].
+	// Redact, if non-nil, removes sensitive data such as card numbers from a response before it is
+	// stored. The first client receives the original response; retries receive the redacted one. To
+	// encrypt stored responses, see [idempotency.Config.Seal].
 	Redact func(*Response)
 
 	// DocsURL is the absolute URL of the page that documents problem types. A
@@ -219,29 +204,25 @@ type IdempotentConfig struct {
 	DocsURL string
 }
 
-// Statuses selects the HTTP status codes for in-progress, unknown-outcome and
-// mismatched requests.
+// Statuses selects the HTTP status codes for in-progress, unknown-outcome and mismatched requests.
 type Statuses uint8
 
 const (
-	// Draft follows draft-ietf-httpapi-idempotency-key-header-09: 409 if the
-	// operation is in progress or its outcome is unknown, and 422 if the key
-	// was used for a different request.
+	// Draft follows draft-ietf-httpapi-idempotency-key-header-09: 409 if the operation is in
+	// progress or its outcome is unknown, and 422 if the key was used for a different request.
 	Draft Statuses = iota
 
 	// Accepted follows an older convention: 202, with the StatusURL as
 	// Location, if the operation is in progress or its outcome is unknown, and
 	// 409 if the key was used for a different request.
 	//
-	// Use it only for clients that are written to poll that URL. Others, such as
-	// stripe-go, retryablehttp, curl and webhook senders, take 202 for success,
-	// even if the operation then fails. [IdempotentConfig.Wait] makes 202 rare.
-	// A duplicate gets 503 instead if its context ends while it waits, and 409 if
-	// it has no key.
+	// Use it only for clients that are written to poll that URL. Others, such as stripe-go,
+	// retryablehttp, curl and webhook senders, take 202 for success, even if the operation then
+	// fails. [IdempotentConfig.Wait] makes 202 rare. A duplicate gets 503 instead if its context
+	// ends while it waits, and 409 if it has no key.
 	Accepted
 
-	// Draft07 is an alias for [Draft], named after revision 07 of the IETF
-	// draft.
+	// Draft07 is an alias for [Draft], named after revision 07 of the IETF draft.
 	Draft07 = Draft
 )
 

@@ -39,7 +39,7 @@ func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempo
 	return c.storeUnavailableProblem() // also reached if the client disconnected
 }
 
-// statusURL returns the StatusURL of c, or "" if the client has no key to ask about.
+// statusURL returns the URL at which the client can check on c, or "" if there is none or no key.
 func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
 	if c.keyless {
 		return ""
@@ -47,7 +47,7 @@ func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
 	return i.StatusURL(r, c.Key)
 }
 
-// selectStatus returns accepted if the Statuses setting is Accepted, and otherwise draft.
+// selectStatus picks an HTTP status code: accepted if Statuses is Accepted, and otherwise draft.
 func (i *idempotent) selectStatus(draft, accepted int) int {
 	if i.Statuses == Accepted {
 		return accepted
@@ -64,6 +64,8 @@ func (i *idempotent) pendingStatus(c guardCall) int {
 	return i.selectStatus(http.StatusConflict, http.StatusAccepted)
 }
 
+// inProgressProblem returns the problem for a duplicate of a running request. location is the
+// status URL, if any, and after is the delay to suggest before a retry.
 func (i *idempotent) inProgressProblem(c guardCall, location string, after time.Duration) problem {
 	p := problem{
 		status: i.pendingStatus(c), name: "in-progress", title: "The request is in progress",
@@ -118,6 +120,7 @@ func (i *idempotent) notComparableProblem() problem {
 	}
 }
 
+// keyMissingProblem returns the 400 for a request that has no key although Required is set.
 func (i *idempotent) keyMissingProblem() problem {
 	return problem{
 		status: http.StatusBadRequest, name: "key-missing", title: i.KeyHeader + " is missing",
@@ -125,6 +128,7 @@ func (i *idempotent) keyMissingProblem() problem {
 	}
 }
 
+// keyInvalidProblem returns the 400 for a malformed idempotency key. The client sees err's text.
 func (i *idempotent) keyInvalidProblem(err error) problem {
 	return problem{
 		status: http.StatusBadRequest, name: "key-invalid", title: i.KeyHeader + " is invalid",
@@ -145,6 +149,7 @@ func notCanonicalProblem(err error) problem {
 	return p
 }
 
+// storeUnavailableProblem returns the 503 for a request that was not processed and may be retried.
 func (c guardCall) storeUnavailableProblem() problem {
 	p := problem{
 		status: http.StatusServiceUnavailable, name: "store-unavailable", title: "The idempotency store is unavailable",
@@ -189,7 +194,7 @@ func (c guardCall) lockEndedProblem() problem {
 	return p
 }
 
-// notCurrentProblem returns the problem for a replay whose Current function failed.
+// notCurrentProblem returns the 503 that replaces a replay if IdempotentConfig.Current fails.
 func (c guardCall) notCurrentProblem() problem {
 	if c.keyless {
 		return c.notStoredProblem()
@@ -207,6 +212,7 @@ func txEndedProblem() problem {
 	return handlerFailedProblem("The handler called Commit or Rollback, which only the guard may do. The request may have been processed.")
 }
 
+// handlerFailedProblem returns the 500 for a handler that broke a transactional guard's rules.
 func handlerFailedProblem(detail string) problem {
 	return problem{status: http.StatusInternalServerError, name: "handler-failed", title: "The handler failed", detail: detail}
 }
@@ -220,6 +226,8 @@ func replayUnavailableProblem(location string) problem {
 	}
 }
 
+// misconfiguredProblem returns the 500 for a request that the server's setup keeps from being
+// checked for duplicates, as when outer middleware has consumed the body.
 func misconfiguredProblem() problem {
 	return problem{
 		status: http.StatusInternalServerError, name: "misconfigured", title: "The service is misconfigured",

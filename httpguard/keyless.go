@@ -51,8 +51,8 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	i.runOrReplay(w, r, c, next)
 }
 
-// windowedFingerprint returns the fingerprint of a keyless request, under the first scheme. Invalid
-// content is compared byte for byte, and rejecting it is left to the handler.
+// windowedFingerprint returns the fingerprint that identifies a keyless request for KeylessWindow,
+// using Schemes[0]. An invalid body is compared byte for byte, and left to the handler to reject.
 func (i *idempotent) windowedFingerprint(r *http.Request, body []byte) fingerprint.Print {
 	scheme := i.Schemes[0]
 	print, err := i.Fingerprint(scheme, r, body)

@@ -8,7 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// runWithLease implements runOrReplay for a guard that has a store, whose records have leases.
+// runWithLease runs next under a lease on c's key in the guard's store, and stores the response if
+// its Effect is Final. If the guard does not run next, it replays a response or sends a problem.
 func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	c.RunDegraded = i.RunDegraded
 	rec := newRecorder(w, i.MaxResponse)

@@ -21,21 +21,18 @@ type Locker interface {
 	// returns an error if ttl is not supported.
 	WithTTL(ttl time.Duration) (Locker, error)
 
-	// TryAcquire attempts to lock key without waiting for the current holder.
-	// The error must match [redlock.ErrHeld] if and only if the key is already
-	// held, because that error marks the request as a duplicate. The context
-	// expires after the TTL and is not canceled when the HTTP client
-	// disconnects.
+	// TryAcquire attempts to lock key without waiting for the current holder. The error must match
+	// [redlock.ErrHeld] if and only if the key is already held, because that error marks the
+	// request as a duplicate. The context expires after the TTL and is not canceled when the HTTP
+	// client disconnects.
 	TryAcquire(ctx context.Context, key string) (Lease, error)
 
-	// Remaining returns the time until the lease on key expires, or zero if key
-	// is not held or the time is unknown. It is used for the Retry-After
-	// header.
+	// Remaining returns the time until the lease on key expires, or zero if key is not held or the
+	// time is unknown. It is used for the Retry-After header.
 	Remaining(ctx context.Context, key string) time.Duration
 }
 
-// A Lease is a lock acquired by [Locker.TryAcquire]. [*redlock.Lease]
-// implements it.
+// A Lease is a lock acquired by [Locker.TryAcquire]. [*redlock.Lease] implements it.
 type Lease interface {
 	// KeepAlive renews the lease until it is released or lost.
 	KeepAlive()
@@ -50,9 +47,8 @@ type Lease interface {
 //
 // If there is no quorum, TryAcquire returns an error after about 500 ms, or after
 // [redlock.Config.NodeTimeout] if that is set to more. A new locker first waits for its
-// connections. Until a quorum is available again, later calls make a single attempt, and
-// do not wait for nodes that hang. The caller must close locker after shutting down
-// the HTTP server.
+// connections. Until a quorum is available again, later calls make a single attempt, and do not
+// wait for nodes that hang. The caller must close locker after shutting down the HTTP server.
 //
 // [redlock.Locker.WithMaxWait] does not apply. The guard never waits for a holder, and a
 // short limit would make it take a busy moment for an outage.
@@ -60,10 +56,10 @@ func Quorum(locker *redlock.Locker) Locker {
 	return quorumLocker{lockaccess.To(locker.WithoutFencing()).WithoutMaxWait(), new(atomic.Bool)}
 }
 
-// A quorumLocker is the [Locker] that [Quorum] returns.
+// A quorumLocker adapts a redlock.Locker for SubmitOnce, and remembers outages so as to fail fast.
 type quorumLocker struct {
-	locker   *redlock.Locker
-	inOutage *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
+	locker   *redlock.Locker // takes the locks, without fencing tokens or a MaxWait
+	inOutage *atomic.Bool    // set once there has been no quorum for outageThreshold; cleared on recovery
 }
 
 const (
@@ -77,6 +73,7 @@ const (
 	hungAttempt = time.Millisecond
 )
 
+// WithTTL returns a Locker whose leases last for ttl. It shares q's locks and outage state.
 func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	locker, err := q.locker.WithTTL(ttl)
 	if err != nil {
@@ -93,7 +90,8 @@ func (q quorumLocker) quorumTimeout() time.Duration {
 	return max(outageThreshold, lockaccess.To(q.locker).NodeTimeout())
 }
 
-// isHung reports whether a known outage continues with nodes that do not reply.
+// isHung reports whether a known outage continues with nodes that do not reply. If so, requests do
+// not wait for the nodes.
 func (q quorumLocker) isHung() bool {
 	// Use 9/10, because the command that timed out was sent a little after its quorumTimeout began.
 	return q.inOutage.Load() && lockaccess.To(q.locker).IsHung(q.quorumTimeout()*9/10)

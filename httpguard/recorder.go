@@ -27,14 +27,14 @@ type recorder struct {
 	header http.Header         // headers that the handler modifies
 	limit  int64               // the most body bytes to buffer: MaxResponse
 
-	status         int          // zero until a status is written
+	status         int          // the response's HTTP status code; zero until it is set
 	implied        bool         // the status defaulted to 200, so it is left to w.Write to send it
-	snapshot       http.Header  // snapshot of header when the status was written
+	snapshot       http.Header  // the handler's headers when the status was set; these are sent and stored
 	declaredLength int64        // Content-Length set by the handler, or -1
 	countedLength  int64        // body bytes passed to Write, to check against declaredLength
 	body           bytes.Buffer // the part of the body that has not been sent
 	flushedAt      int          // body length at the first Flush, or -1
-	sent           bool         // sending to the client has started
+	sent           bool         // the response is no longer withheld: sending it to the client has started
 
 	answered      bool // the handler has written a status or a body
 	discardWrites bool // the guard has written a problem, to which a router must not append
@@ -44,6 +44,7 @@ type recorder struct {
 	overflowed  bool // a write beyond limit has failed because of neverStream
 }
 
+// newRecorder returns a recorder for w that buffers up to limit body bytes, and then streams.
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
 	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushedAt: -1}
 }
@@ -88,7 +89,7 @@ func (r *recorder) WriteHeader(status int) {
 	}
 }
 
-// setStatus records status and the headers that go with it.
+// setStatus records status, a snapshot of the current headers, and any Content-Length in them.
 func (r *recorder) setStatus(status int) {
 	r.status = status
 	r.snapshot = r.header.Clone()
@@ -250,7 +251,7 @@ func (r *recorder) FlushError() error {
 	return nil
 }
 
-// Flush implements http.Flusher.
+// Flush flushes a response that is being streamed. A buffered one is still withheld.
 func (r *recorder) Flush() { r.FlushError() }
 
 // SetReadDeadline sets the underlying writer's read deadline for http.ResponseController.

@@ -25,10 +25,9 @@ type Response struct {
 	Body []byte
 }
 
-// Result encodes r for storage by an [idempotency.Guard]. Pass the result to
-// [idempotency.Happened] in a Reconciler, or use it to complete the record in
-// the handler's own transaction. Control characters other than tab in header
-// values are replaced with spaces.
+// Result encodes r for storage by an [idempotency.Guard]. Pass the result to [idempotency.Happened]
+// in a Reconciler, or use it to complete the record in the handler's own transaction. Control
+// characters other than tab in header values are replaced with spaces.
 func (r Response) Result() idempotency.Result {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s %d\r\n", format, r.Status)
@@ -59,9 +58,8 @@ func replaceControlChars(value string) string {
 
 // Send writes r to w and returns any write error. It does not modify r.
 //
-// If r.Header contains Content-Length, the value sent is len(r.Body). Otherwise
-// Send does not set that header, because compression middleware may change the
-// length.
+// If r.Header contains Content-Length, the value sent is len(r.Body). Otherwise Send does not set
+// that header, because compression middleware may change the length.
 func (r Response) Send(w http.ResponseWriter) error {
 	for name, values := range r.Header {
 		w.Header()[name] = values

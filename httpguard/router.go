@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// These interfaces recognize the response writers of Echo and Gin. Both routers write a handler's error
-// after the middleware has returned. Until then, a failure looks like a success without a body.
+// Echo and Gin write a handler's error after the middleware has returned. Until then, a failure
+// looks like a success without a body, so the guard must recognize their response writers.
 type (
-	echoWriter interface {
+	echoWriter interface { // matches Echo's response writer
 		Before(func())
 		After(func())
 	}
-	ginWriter interface{ WriteHeaderNow() }
+	ginWriter interface{ WriteHeaderNow() } // matches Gin's response writer
 )
 
 // errRouterSilence reports that a handler behind Echo or Gin wrote no response. It is stored as the

@@ -54,11 +54,10 @@ const statusClientClosedRequest = 499
 // A Run represents one execution of a handler wrapped by [Idempotent]. It is
 // valid until the handler returns and is not safe for concurrent use.
 type Run struct {
-	// Execution identifies the key and attempt. If its Degraded field is true,
-	// the store was unavailable and only the handler's database can prevent
-	// duplicate effects.
+	// Execution identifies the key and attempt. If its Degraded field is true, the store was
+	// unavailable and only the handler's database can prevent duplicate effects.
 	*idempotency.Execution
-	effect Effect // zero until Means is called
+	effect Effect // the outcome that the handler declared through Means; zero if it has not
 }
 
 // RunOf returns the [Run] associated with a handler's context, or nil if the
@@ -100,7 +99,7 @@ func (i *idempotent) decideEffect(c guardCall, run *Run, status int) Effect {
 	return effect
 }
 
-// isRejection reports whether status is a 4xx other than 408 and 499, whose outcome is unknown.
+// isRejection reports whether status is a 4xx, except 408 and 499, which leave the outcome unknown.
 func isRejection(status int) bool {
 	return status >= http.StatusBadRequest && EffectOf(status) != Ambiguous
 }

@@ -17,30 +17,26 @@ type SubmitConfig struct {
 	// share one address, and a phone may use several within a minute.
 	Principal func(*http.Request) string
 
-	// TTL limits how long a request holds its lock, unless Renew is set. If the
-	// process crashes, the user can resubmit after this time. If zero, it is
-	// 5 seconds.
+	// TTL limits how long a request holds its lock, unless Renew is set. If the process crashes,
+	// the user can resubmit after this time. If zero, it is 5 seconds.
 	TTL time.Duration
 
-	// Window holds the lock for the full TTL after it is acquired, regardless
-	// of the outcome, so that duplicates sent after the response are also
-	// rejected. If false, the lock is released when the handler returns, and a
-	// quick handler runs for both clicks of a double click.
+	// Window holds the lock for the full TTL after it is acquired, regardless of the outcome, so
+	// that duplicates sent after the response are also rejected. If false, the lock is released
+	// when the handler returns, and a quick handler runs for both clicks of a double click.
 	Window bool
 
 	// Renew keeps renewing the lock until the handler returns, even beyond the
 	// TTL. It cannot be combined with Window.
 	Renew bool
 
-	// RequireLock rejects requests with status 503 while the [Locker] is
-	// unavailable. If false, requests proceed and each instance rejects only
-	// local duplicates, since availability usually matters more than catching
-	// every double click. Decided is called in both cases.
+	// RequireLock rejects requests with status 503 while the [Locker] is unavailable. If false,
+	// requests proceed and each instance rejects only local duplicates, since availability usually
+	// matters more than catching every double click. Decided is called in both cases.
 	RequireLock bool
 
-	// MaxBody is the maximum size of a request body in bytes. Larger requests
-	// are rejected with status 413, unless they are left to [Idempotent]; see
-	// Keyed. If zero, the limit is 1 MiB.
+	// MaxBody is the maximum size of a request body in bytes. Larger requests are rejected with
+	// status 413, unless they are left to [Idempotent]; see Keyed. If zero, the limit is 1 MiB.
 	MaxBody int64
 
 	// Intent returns the part of body to compare when detecting duplicates. Set
@@ -49,23 +45,20 @@ type SubmitConfig struct {
 	// instead of r.Body, which is not rewound for the handler.
 	Intent func(r *http.Request, body []byte) []byte
 
-	// Message is the problem detail of the 429 response to a duplicate. If
-	// empty, it is "An identical request was just submitted, so this one was
-	// not processed. Check the result of the first request before you submit
-	// it again."
+	// Message is the problem detail of the 429 response to a duplicate. If empty, it is "An
+	// identical request was just submitted, so this one was not processed. Check the result of the
+	// first request before you submit it again."
 	Message string
 
-	// Keyed makes SubmitOnce guard all requests that have an idempotency key.
-	// If false, they are left to [Idempotent], which can replay the original
-	// response instead of returning 429, and SubmitOnce guards only those whose
-	// method Idempotent does not cover. Set Keyed on routes without Idempotent.
-	// If Idempotent wraps SubmitOnce, setting Keyed rejects concurrent requests
+	// Keyed makes SubmitOnce guard all requests that have an idempotency key. If false, they are
+	// left to [Idempotent], which can replay the original response instead of returning 429, and
+	// SubmitOnce guards only those whose method Idempotent does not cover. Set Keyed on routes
+	// without Idempotent. If Idempotent wraps SubmitOnce, setting Keyed rejects concurrent requests
 	// that are identical except for their keys.
 	Keyed bool
 
-	// KeyHeader is the name of the request header that carries the idempotency
-	// key. It should equal [IdempotentConfig.KeyHeader]. If empty,
-	// "Idempotency-Key" is used.
+	// KeyHeader is the name of the request header that carries the idempotency key. It should equal
+	// [IdempotentConfig.KeyHeader]. If empty, "Idempotency-Key" is used.
 	KeyHeader string
 
 	// DocsURL is the absolute URL of the page that documents problem types. A
@@ -73,11 +66,10 @@ type SubmitConfig struct {
 	// empty, this project's docs/http.md is used.
 	DocsURL string
 
-	// Decided, if non-nil, is called with the decision for each guarded request
-	// before the response is written, unless the request has no principal or
-	// its body is too large or unreadable. err is the reason the lock was not
-	// acquired, or nil. Use it to record metrics and to alert when the [Locker]
-	// is unavailable. It may be called concurrently and must not retain r.
+	// Decided, if non-nil, is called with the decision for each guarded request before the response
+	// is written, unless the request has no principal or its body is too large or unreadable. err
+	// is the reason the lock was not acquired, or nil. Use it to record metrics and to alert when
+	// the [Locker] is unavailable. It may be called concurrently and must not retain r.
 	Decided func(r *http.Request, d Decision, err error)
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// runInTx implements runOrReplay for a transactional guard.
+// runInTx runs next in a transaction that also stores its response, and answers once that has
+// ended. If the guard does not run next, runInTx replays the stored response or sends a problem.
 func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	rec := newTxRecorder(w, i.MaxResponse)
 	ctx, removeKept := keepUploads(r.Context())
@@ -94,6 +95,7 @@ type mistake string
 
 func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
 
+// tooLargeMistake returns the error that rolls back a handler whose response exceeds MaxResponse.
 func (i *idempotent) tooLargeMistake() mistake {
 	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", i.MaxResponse))
 }
