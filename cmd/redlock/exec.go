@@ -23,7 +23,7 @@ import (
 // release. A key that stays on a minority of the nodes expires.
 const closeTimeout = 250 * time.Millisecond
 
-// execCommand implements the exec command.
+// execCommand runs "redlock exec": it runs a command under a lock, and returns the exit status.
 func execCommand(args []string, c cli.Console) (int, error) {
 	s, err := parseExec(args)
 	s.warnings.Print(c)
@@ -51,8 +51,9 @@ func execCommand(args []string, c cli.Console) (int, error) {
 	return status.Code, nil
 }
 
-// isSilentSkip reports whether to print nothing for err, because cron would mail it at every tick.
-// That applies to a skipped tick, and to a held lock with -E 0, but not with -v or on a terminal.
+// isSilentSkip reports whether to print nothing for err, because cron would mail it every time.
+// That applies if a recent run made -at-least or -every skip the command, and to a held lock with
+// -E 0, but not with -v or on a terminal.
 func (s execSettings) isSilentSkip(err error, stderr io.Writer) bool {
 	routine := exitStatus(err) == exitHeld && (s.heldStatus == 0 || s.isTickTaken(err))
 	return routine && !s.verbose && !isTerminal(stderr)

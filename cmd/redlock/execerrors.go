@@ -23,8 +23,8 @@ const (
 
 // A terminatedError reports that redlock ended the command because its lease was lost or expiring.
 type terminatedError struct {
-	key   string // the KEY argument
-	cause error  // why the lock was lost; nil if the library saw no loss, as when only the guardian acted
+	key   string // the lock's key, as given on the command line
+	cause error  // why the lock was lost; nil if the library saw no loss, as when only child.Guardian acted
 }
 
 func (e *terminatedError) Error() string {
@@ -40,6 +40,7 @@ type startError struct {
 	err  error  // from looking up or starting the command
 }
 
+// notFound reports whether the command does not exist, as opposed to being not executable.
 func (e *startError) notFound() bool {
 	return errors.Is(e.err, exec.ErrNotFound) || errors.Is(e.err, fs.ErrNotExist)
 }
@@ -58,7 +59,8 @@ func (e *startError) Error() string {
 	return text
 }
 
-// exitStatus returns the exit status for an error from run.
+// exitStatus returns exec's exit status if the command could not start, or the lock was lost or not
+// acquired. An error that it does not recognize counts as a missing quorum.
 func exitStatus(err error) int {
 	start, failedToStart := errors.AsType[*startError](err)
 	switch {

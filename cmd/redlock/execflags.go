@@ -20,19 +20,19 @@ import (
 
 // execSettings holds the arguments of the exec command.
 type execSettings struct {
-	nodes      cli.NodeSet    // -nodes, with the TLS flags
-	config     redlock.Config // for the Locker
-	prefix     cli.Prefix     // config.KeyPrefix and its origin
+	nodes      cli.NodeSet    // -nodes: the servers to lock on, with their TLS settings
+	config     redlock.Config // the Locker's settings, from flags such as -ttl
+	prefix     cli.Prefix     // the key prefix, and where it was set
 	wait       time.Duration  // -wait: how long to wait for the lock; if zero, try once
 	atLeast    time.Duration  // -at-least: skip the command for this long after a run starts; zero if unset
 	every      time.Duration  // -every: skip the command for this long after a success; zero if unset
 	shared     bool           // -shared: take a read lock
-	slots      int            // -slots: the size of the semaphore; zero if the key is not one
-	heldStatus int            // -E: the exit status for a held lock or a skipped tick; exitHeld by default
+	slots      int            // -slots: how many holders may run at once, as a semaphore; zero if unset
+	heldStatus int            // -E: the exit status if the lock is held or the run is skipped; default exitHeld
 	verbose    bool           // -v: report waiting, acquiring, releasing and skipping
 	key        string         // the key to lock, without the prefix
 	command    []string       // the command's name and arguments
-	warnings   cli.Warnings   // about the arguments; printed even if parsing fails
+	warnings   cli.Warnings   // warnings about the arguments; printed even if parsing fails
 }
 
 // minTTL leaves time to renew a lock, and to stop the command if that fails.

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
 
-// A lockedFunc runs while its lease is held.
+// A lockedFunc is the work to do under the lock. It receives the lease, which is held for the call.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
 // runLocked calls fn under the lock, after waiting for up to s.wait. Only the wait

@@ -73,6 +73,7 @@ func version() (string, any) {
 	return v, map[string]string{"quorumlock": v, "go_redis": "v" + redis.Version()}
 }
 
+// versionCommand prints the versions of this program, go-redis and Go, for "redlock version".
 func versionCommand(args []string, c cli.Console) (int, error) {
 	if err := cli.ParseVersion(args, c); err != nil {
 		return 0, err

@@ -19,15 +19,16 @@ func killMargin(ttl time.Duration) time.Duration { return ttl / 10 }
 // A timeLimit tracks when a command must be killed. Lease.Remaining is zero from termMargin before
 // the expiry, so a timeLimit remembers the last positive value. It is safe for concurrent use.
 type timeLimit struct {
-	lease *redlock.Lease // under which the command runs
-	ttl   time.Duration  // of the lease
-	clock clock.Clock    // the Locker's
+	lease *redlock.Lease // the lease under which the command runs
+	ttl   time.Duration  // the lease's TTL, from which termMargin and killMargin are computed
+	clock clock.Clock    // measures elapsed time; must be the Locker's clock
 
 	mu       sync.Mutex    // guards the fields below
-	seen     clock.Instant // when validity was read
+	seen     clock.Instant // when the lease's remaining validity was last saved in validity
 	validity time.Duration // the lease's remaining validity at the instant seen; zero if its key is gone
 }
 
+// newTimeLimit returns the timeLimit of a command that runs under lease, whose TTL is ttl.
 func newTimeLimit(lease *redlock.Lease, ttl time.Duration, c clock.Clock) *timeLimit {
 	return &timeLimit{lease: lease, ttl: ttl, clock: c, seen: c.Now(), validity: lease.Remaining()}
 }

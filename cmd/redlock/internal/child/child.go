@@ -20,17 +20,19 @@ import (
 // A Command describes the command to start. It inherits the standard streams.
 type Command struct {
 	Path string   // the executable
-	Args []string // includes the command's name
-	Env  []string // the last entry for a name wins
+	Args []string // the arguments, starting with the command's name
+	Env  []string // the environment, as NAME=value entries; the last entry for a name wins
 
 	// TimeLeft returns how much longer the command may run. Unless that is positive, a stopped
 	// command is not resumed. It must not be nil, and must be safe for concurrent use.
 	TimeLeft func() time.Duration
 
-	// Guardian, if not nil, enforces TimeLeft while this process cannot.
+	// Guardian, if not nil, is a helper process that kills the command if this process dies, or is
+	// paused until TimeLeft runs out.
 	Guardian *Guardian
 }
 
+// cmd returns an unstarted exec.Cmd for c that uses this process's standard streams.
 func (c Command) cmd() *exec.Cmd {
 	return &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 }

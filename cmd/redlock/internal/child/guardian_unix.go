@@ -103,6 +103,7 @@ func (g *Guardian) awaitReport() error {
 	return err
 }
 
+// close closes this process's ends of the pipes to and from the guardian.
 func (g *Guardian) close() {
 	g.orders.Close()
 	g.reports.Close()

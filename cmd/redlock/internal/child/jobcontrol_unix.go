@@ -19,14 +19,14 @@ import (
 // This process must not be suspended while the command runs, because it could not end the command
 // in time. So jobControl catches stop signals, and suspends the command first.
 type jobControl struct {
-	p             *Process       // the command
+	p             *Process       // the running command and its process group
 	terminal      *terminal      // the controlling terminal, or nil
 	signals       chan os.Signal // receives SIGTSTP, SIGTTIN, SIGTTOU and relayedSignals
 	continued     chan os.Signal // receives SIGCONT
 	canSuspend    bool           // there is a terminal, and the shell has not disabled Ctrl-Z
 	wantsTerminal bool           // the command was the last to use the terminal, so resume lends it
-	exited        bool           // the command itself has exited
-	suspending    bool           // the command has been asked to stop
+	exited        bool           // the command has exited, though other processes of its group may remain
+	suspending    bool           // the command has been sent SIGTSTP, and resume has not been called since
 	paused        []int          // IDs of the descendants in other groups that suspend has stopped
 }
 
@@ -49,7 +49,8 @@ func newJobControl(p *Process) *jobControl {
 	return j
 }
 
-// prepare starts the command in the foreground if it is likely to be interactive.
+// prepare sets attr to start the command in the terminal's foreground if it is likely to be
+// interactive: standard input and output are the terminal, and this process is in the foreground.
 func (j *jobControl) prepare(attr *syscall.SysProcAttr) {
 	if isForegroundTerminal(os.Stdin) && isForegroundTerminal(os.Stdout) && j.terminal != nil {
 		attr.Foreground, attr.Ctty = true, j.terminal.fd

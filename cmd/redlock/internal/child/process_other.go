@@ -11,7 +11,7 @@ var terminationSignals = []os.Signal{os.Interrupt, syscall.SIGTERM}
 
 // A Process is a running command.
 type Process struct {
-	process *os.Process
+	process *os.Process // the command's process, to which signals are sent
 	exited  chan Status // receives the command's status once
 }
 
@@ -46,17 +46,17 @@ func (p *Process) Kill() { p.process.Kill() }
 // Empty returns true, because the command's descendants are unknown.
 func (p *Process) Empty() bool { return true }
 
-// Close does nothing.
+// Close does nothing, because no signals are relayed on this system.
 func (p *Process) Close() {}
 
-// RaiseInterrupt does nothing.
+// RaiseInterrupt does nothing. On Unix, it passes a Ctrl-C that ended the command on to the shell.
 func (s Status) RaiseInterrupt() {}
 
-// A Guardian does nothing on this system.
+// A Guardian would kill the command if this process died, but does nothing on this system.
 type Guardian struct{}
 
-// StartGuardian returns nil.
+// StartGuardian returns nil and no error, because this system has no guardian process.
 func StartGuardian() (*Guardian, error) { return nil, nil }
 
-// Dismiss returns false.
+// Dismiss returns false, because this system has no guardian that could have killed the command.
 func (*Guardian) Dismiss() (killed bool) { return false }

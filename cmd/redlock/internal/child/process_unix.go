@@ -17,14 +17,13 @@ var terminationSignals = []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SI
 // relayedSignals are passed to the command and have no other effect.
 var relayedSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGWINCH}
 
-// A Process is a running command and its process group. Its methods are safe for
-// concurrent use.
+// A Process is a running command and its process group. Its methods are safe for concurrent use.
 type Process struct {
 	pid       int                  // the command's process ID, and also that of its group
 	timeLeft  func() time.Duration // Command.TimeLeft: how much longer the command may run
 	exited    chan Status          // receives the command's status once
 	closed    chan struct{}        // closed by Close, to end the goroutines in control
-	inherited []descendant         // not the command's: started by a shell that then exec'd this program
+	inherited []descendant         // processes to leave alone: started by a shell that then exec'd this program
 	signaled  atomic.Int32         // the last signal passed to Signal, or zero
 	control   sync.WaitGroup       // the goroutines that run jobControl.run and Guardian.keepInformed
 }

@@ -59,6 +59,7 @@ func (t *terminal) foreground() int {
 	return group
 }
 
+// isLent reports whether the command was given the foreground, with no call of reclaim since.
 func (t *terminal) isLent() bool { return t != nil && t.lent }
 
 // beginLoan marks the terminal as lent to the command, and saves its settings for restoreModes.
