@@ -1,6 +1,5 @@
-// Package embedded provides an in-process Redis server for trying out locks
-// where Redis is not installed. It is suitable for demonstrations, not for
-// measuring performance.
+// Package embedded provides an in-process Redis server for trying out locks where Redis is not
+// installed. It is suitable for demonstrations, not for measuring performance.
 package embedded
 
 import (
@@ -23,20 +22,19 @@ import (
 // before a tick can expire up to Tick early.
 const Tick = 5 * time.Millisecond
 
-// A Server is an in-process Redis server. It extends miniredis with the
-// commands that a locker needs to identify the server and connection (INFO,
-// CLIENT ID) and to discard the pending commands of an old connection (CLIENT
-// KILL).
+// A Server is an in-process Redis server. It extends miniredis with the commands that a locker
+// needs to identify the server and connection (INFO, CLIENT ID) and to discard the pending commands
+// of an old connection (CLIENT KILL).
 type Server struct {
-	mini     *miniredis.Miniredis
-	server   *server.Server // saved because mini.Server returns nil after Close
-	listener net.Listener
-	runID    string    // the run_id in INFO: random, so that a new Server looks like a restart
-	started  time.Time // the time from which INFO counts the uptime
-	peers    peers
-	longTTLs longTTLs
-	stop     chan struct{}  // closed by Close, to end expireKeys
-	running  sync.WaitGroup // tracks accept and expireKeys; Close waits for both
+	mini     *miniredis.Miniredis // stores the keys and runs most commands
+	server   *server.Server       // mini's command dispatcher, saved because mini.Server returns nil after Close
+	listener net.Listener         // accepts the clients' connections, which accept hands to server
+	runID    string               // the run_id in INFO: random, so that a new Server looks like a restart
+	started  time.Time            // the time from which INFO counts the uptime
+	peers    peers                // the open connections, for CLIENT ID and CLIENT KILL
+	longTTLs longTTLs             // handles the TTLs that are too long for miniredis
+	stop     chan struct{}        // closed by Close, to end expireKeys
+	running  sync.WaitGroup       // tracks accept and expireKeys; Close waits for both
 }
 
 // Options configures a [Server]. The zero value selects a free loopback port
@@ -46,9 +44,8 @@ type Options struct {
 	// previous address. If empty, a free port on 127.0.0.1 is used.
 	Addr string
 
-	// Uptime is the initial uptime reported by INFO. A server that has never
-	// run before cannot have lost keys, so it can safely report a long uptime
-	// to avoid being quarantined by lockers.
+	// Uptime is the initial uptime reported by INFO. A server that has never run before cannot have
+	// lost keys, so it can safely report a long uptime to avoid being quarantined by lockers.
 	Uptime time.Duration
 }
 
@@ -65,9 +62,8 @@ func Start(o Options) (*Server, error) {
 		started: time.Now().Add(-o.Uptime),
 		stop:    make(chan struct{}),
 	}
-	// Dial starts miniredis without a listener. Server accepts connections
-	// itself, because miniredis offers no way to close another peer's
-	// connection.
+	// Dial starts miniredis without a listener. Server accepts connections itself, because
+	// miniredis offers no way to close another peer's connection.
 	unused, err := e.mini.Dial()
 	if err != nil {
 		return nil, err
@@ -110,10 +106,9 @@ func (e *Server) accept() {
 	}
 }
 
-// expireKeys subtracts the elapsed time from every TTL on each tick, until the
-// server is closed. Each step is capped at Tick, so keys expire late after a
-// long process pause. That is the safe direction: one large step could expire
-// locks that were just acquired.
+// expireKeys subtracts the elapsed time from every TTL on each tick, until the server is closed.
+// Each step is capped at Tick, so keys expire late after a long process pause. That is the safe
+// direction: one large step could expire locks that were just acquired.
 func (e *Server) expireKeys() {
 	ticker := time.NewTicker(Tick)
 	defer ticker.Stop()

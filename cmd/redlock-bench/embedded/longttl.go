@@ -15,11 +15,11 @@ import (
 // a TTL in a time.Duration, which the TTL of a Config.Strict marker key can overflow.
 const longestTTL = int64(100 * 365 * 24 * time.Hour / time.Millisecond)
 
-// longTTLs extends SET PX and PTTL to TTLs above longestTTL. It ignores the database
-// number, because lockers use only one.
+// longTTLs extends SET PX and PTTL to TTLs above longestTTL (100 years), which could overflow in
+// miniredis. It ignores the database number, because lockers use only one.
 type longTTLs struct {
 	excess    sync.Map // by key, the milliseconds (int64) that the last long SET PX had above longestTTL
-	forwarded sync.Map // set of the peers that forward created, whose PTTL handle leaves to miniredis
+	forwarded sync.Map // set of forward's temporary peers; handle skips their PTTL, to avoid recursion
 }
 
 // handle runs a SET PX or PTTL that involves a TTL above longestTTL, and reports whether it did.

@@ -10,25 +10,24 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// identifyCommand is a synthetic command that passes a connection's client ID
-// to Server.hook. It is inserted at the start of each connection's input.
-// miniredis gives the hook only a server.Peer, but CLIENT KILL needs the
-// underlying net.Conn in order to close it.
+// identifyCommand is a synthetic command that passes a connection's client ID to Server.hook. It is
+// inserted at the start of each connection's input. miniredis gives the hook only a server.Peer,
+// but CLIENT KILL needs the underlying net.Conn in order to close it.
 const identifyCommand = "REDLOCKBENCHCONNECTION"
 
 // peers tracks the open connections of a Server.
 type peers struct {
 	mu     sync.Mutex             // guards the fields below
 	last   int64                  // the client ID assigned most recently
-	byID   map[int64]*peer        // by client ID
-	byPeer map[*server.Peer]*peer // by miniredis' own handle for the connection
+	byID   map[int64]*peer        // the open connections, by client ID
+	byPeer map[*server.Peer]*peer // the open connections, by miniredis' own handle for each
 }
 
 // A peer is an accepted connection. It is tracked until miniredis stops serving it.
 type peer struct {
 	net.Conn
 	id       int64         // the reply to CLIENT ID
-	preamble []byte        // unread part of the identifyCommand request
+	preamble []byte        // unread part of the synthetic first command, which tells Server.hook the id
 	killed   chan struct{} // closed by CLIENT KILL
 	gone     chan struct{} // closed after the connection's last command has run
 }
@@ -43,6 +42,7 @@ func (c *peer) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
+// isKilled reports whether CLIENT KILL was sent for c.
 func (c *peer) isKilled() bool {
 	select {
 	case <-c.killed:
@@ -52,8 +52,7 @@ func (c *peer) isKilled() bool {
 	}
 }
 
-// register assigns conn a client ID and returns a wrapper whose input starts
-// with identifyCommand.
+// register assigns conn a client ID and returns a wrapper whose input starts with identifyCommand.
 func (ps *peers) register(conn net.Conn) net.Conn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -73,9 +72,8 @@ func (ps *peers) register(conn net.Conn) net.Conn {
 	return c
 }
 
-// identify associates p with the connection that has the given ID. It reports
-// false if the ID is unknown or p is already identified, which means that a
-// client sent identifyCommand itself.
+// identify associates p with the connection that has the given ID. It reports false if the ID is
+// unknown or p is already identified, which means that a client sent identifyCommand itself.
 func (ps *peers) identify(p *server.Peer, id string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

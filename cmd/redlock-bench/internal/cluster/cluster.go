@@ -48,7 +48,7 @@ type Cluster struct {
 	ClockLead time.Duration // how far a node's timers may jump ahead in one step
 	Durable   bool          // no node loses data while the cluster is in use
 
-	AllowUnidentified bool // Inspect accepts nodes that deny INFO
+	AllowUnidentified bool // if set, a node that denies INFO passes Inspect, as an "unknown server"
 
 	connector cli.Connector  // finds each node's master, and holds the TLS certificates
 	stop      []func() error // cleanup functions, called in reverse order
@@ -111,9 +111,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// AddProxies puts a proxy in front of each node and points c.URLs at the
-// proxies. If rtt is not empty, the proxy of node i adds rtt[i%len(rtt)] to
-// each round trip.
+// AddProxies puts a proxy in front of each node and points c.URLs at the proxies. If rtt is not
+// empty, the proxy of node i adds rtt[i%len(rtt)] to each round trip.
 func (c *Cluster) AddProxies(rtt []time.Duration) error {
 	through := make([]string, len(c.URLs))
 	for i, u := range c.URLs {
@@ -147,7 +146,7 @@ type NodeState struct {
 	Keys   []string // lock keys under the inspected prefix
 	Err    error    // why the inspection failed
 
-	ShortestTTL time.Duration // among Keys, or zero if none is known
+	ShortestTTL time.Duration // shortest remaining TTL of the lock keys found, or zero if none is known
 	Scanned     time.Time     // when the inspection ended
 
 	auxiliary []string // keys that may outlive their locks; see Keys
@@ -166,7 +165,7 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	return found
 }
 
-// InspectNode is like Inspect, for one node.
+// InspectNode queries n for its server version and its keys that start with prefix.
 func (c *Cluster) InspectNode(ctx context.Context, n cli.Node, prefix string) NodeState {
 	s := NodeState{URL: n.String()}
 	s.Err = c.fillState(ctx, n, prefix, &s)
@@ -250,8 +249,8 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// NewMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
-// Cluster. The client connects to the current master of key.
+// NewMasterClient returns a client, independent of any locker, for the current master of key on n,
+// which may be one server, a Sentinel group or a Redis Cluster.
 func (c *Cluster) NewMasterClient(ctx context.Context, n cli.Node, key string) (nodes.Direct, error) {
 	masters, err := c.connector.FindMasters(ctx, n, key)
 	if err != nil {

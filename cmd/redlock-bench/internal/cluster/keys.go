@@ -25,7 +25,8 @@ func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary 
 	return locks, auxiliary, err
 }
 
-// scanKeys is like Keys, but also returns the locks' shortest TTL, or zero if none is known.
+// scanKeys returns the lock keys and the auxiliary keys on d that start with prefix, as Keys
+// classifies them, and the locks' shortest TTL, or zero if none is known.
 func scanKeys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, shortest time.Duration, err error) {
 	found, auxiliary, err := d.Keys(ctx, prefix)
 	if err != nil {

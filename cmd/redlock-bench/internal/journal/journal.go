@@ -27,20 +27,21 @@ const (
 type Journal struct {
 	records   *spool.Spool[record] // one for each hold
 	keys      []string             // the distinct lock keys, in the order first added
-	keyIndex  map[string]int32     // position in keys
+	keyIndex  map[string]int32     // each lock key's index in keys
 	blockSize int                  // number of holds in a full block; tests lower it
 }
 
 // A record is a history.Hold without pointers. Its key is an index into Journal.keys.
 type record struct {
-	key, holder                             int32
-	fence                                   fence.Token
-	called, acquired, until, released, lost time.Duration // the times of the same names in history.Hold
+	key, holder                             int32         // index into Journal.keys; ID of the worker that held it
+	fence                                   fence.Token   // fencing token, or zero if there is none
+	called, acquired, until, released, lost time.Duration // acquire's call and return; expiry; release; loss
 }
 
 // New returns an empty Journal. The caller must close it. For warn, see [spool.New].
 func New(warn func(error)) *Journal { return newJournal(chunkSize, blockSize, warn) }
 
+// newJournal returns an empty Journal with the given chunk and block sizes, which tests lower.
 func newJournal(chunkSize, blockSize int, warn func(error)) *Journal {
 	j := &Journal{keyIndex: make(map[string]int32), blockSize: blockSize}
 	j.records = spool.New(chunkSize, j.compare, warn)

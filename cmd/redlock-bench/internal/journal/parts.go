@@ -62,8 +62,8 @@ func (j *Journal) partSizes() []int {
 // A block summarizes consecutive holds of one key.
 type block struct {
 	size               int           // number of holds
-	began, ended       time.Duration // the first acquisition, and the latest end of a hold
-	minFence, maxFence fence.Token   // the range of the valid fencing tokens
+	began, ended       time.Duration // began is the first acquisition; ended is the latest end of a hold
+	minFence, maxFence fence.Token   // the smallest and largest valid fencing token of the holds
 }
 
 // add extends b with h, the key's next hold.

@@ -21,7 +21,7 @@ type Cycle struct {
 	Result Result      // how the cycle ended
 	Fence  fence.Token // fencing token, or zero if there is none
 
-	Due      time.Duration // scheduled start
+	Due      time.Duration // when the cycle was to start: as scheduled by Config.Rate, or else at once
 	Called   time.Duration // when acquire was called
 	Acquired time.Duration // when acquire succeeded
 	Until    time.Duration // end of the lease's validity, if known
@@ -212,9 +212,9 @@ func (t Durations) Latency() *Latency {
 // micros returns d in microseconds.
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
-// Summary aggregates a set of cycles.
+// A Summary counts a set of cycles by result, and keeps histograms of their durations.
 type Summary struct {
-	OK, Interrupted, Failed int64            // number of cycles by outcome
+	OK, Interrupted, Failed int64            // numbers of cycles that succeeded, were stopped early, and failed
 	Failures                map[string]int64 // failed cycles by kind; has an entry for each of FailureNames
 	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
 	Acquire, Hold, Release, Cycle Durations
@@ -265,9 +265,9 @@ func (t *Summary) Add(c Cycle) {
 
 // WorkerLog holds the results of one worker, for Replay.
 type WorkerLog struct {
-	Key         string            // used by all cycles
-	Cycles      []Cycle           // oldest first
-	FirstErrors [numResults]error // indexed by Result
+	Key         string            // the lock key of all the worker's cycles
+	Cycles      []Cycle           // the worker's finished cycles, oldest first
+	FirstErrors [numResults]error // the first error of each kind, indexed by Result
 }
 
 // Replay returns a Pool with fixed results, for testing code that reports them. The

@@ -20,13 +20,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/random"
 )
 
-// Config describes a workload in which each worker repeatedly acquires, holds and
-// releases a lock.
+// Config describes a workload in which each worker repeatedly acquires, holds and releases a lock.
 type Config struct {
 	Name    string        // identifies the workload in reports
 	Lockers []peer.Locker // shared by the workers
 	Workers int           // number of concurrent workers
-	Cycles  int           // total for all workers; 0 means until stopped
+	Cycles  int           // number of cycles to run, for all workers together; 0 means until stopped
 	Seed    uint64        // random seed for choosing keys
 
 	Keys    func(worker int) []string // returns the keys that a worker picks from
@@ -38,7 +37,7 @@ type Config struct {
 	Backoff time.Duration             // maximum pause after a failure; 0 means failurePause
 
 	FirstID   int            // ID of the first worker, to keep concurrent workloads apart
-	Store     *journal.Store // if not nil, receives one append per fenced lease
+	Store     *journal.Store // if not nil, a fenced store to which each holder of a fencing token writes once
 	CountOnly bool           // keep no cycles, only the results of Count and FirstErrors
 }
 
@@ -71,8 +70,8 @@ func NumberedKeys(prefix string, n int) []string {
 // epoch passed to Start.
 type Pool struct {
 	Config
-	epoch    time.Time // the time from which all offsets count
-	workers  []*worker
+	epoch    time.Time          // the time from which all offsets count
+	workers  []*worker          // the Config.Workers workers, by index
 	ctx      context.Context    // canceled to abort calls in flight
 	cancel   context.CancelFunc // cancels ctx
 	stopping chan struct{}      // closed to stop the workers after their current cycle
@@ -82,20 +81,20 @@ type Pool struct {
 // A worker runs cycles sequentially on one goroutine.
 type worker struct {
 	*Pool
-	id, index int // id is unique across pools; index is the position in this pool
-	locker    peer.Locker
+	id, index int         // id names the worker in the history, across pools; index is its position in Pool.workers
+	locker    peer.Locker // the one of Config.Lockers that this worker uses
 	names     []string    // the keys that the worker picks from
 	rand      *rand.Rand  // picks each cycle's key
 	timer     *time.Timer // reused for every pause and hold
 	leases    int         // number of leases that attempted a write to Store
 
 	callBegan atomic.Int64 // start time of the call in flight, or 0 if there is none
-	releasing atomic.Bool  // whether that call is a release
+	releasing atomic.Bool  // whether the call in flight is a release, not an acquire
 
 	mu         sync.Mutex        // guards the fields below
 	cycles     []Cycle           // finished and not yet drained, oldest first
 	counts     [numResults]int64 // number of finished cycles, indexed by Result
-	firstError [numResults]error // indexed by Result
+	firstError [numResults]error // the first error of each kind, indexed by Result
 }
 
 // Start starts the workers. They run until ctx is canceled, all cycles are done, or Stop is called.

@@ -48,6 +48,7 @@ type Machine struct {
 	Go         string `json:"go"`               // Go version
 }
 
+// thisMachine describes the host on which this process runs.
 func thisMachine() Machine {
 	m := Machine{
 		CPUs: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), OS: runtime.GOOS, Arch: runtime.GOARCH, Go: runtime.Version(),

@@ -1,7 +1,6 @@
-// Package pause measures how long Config.Strict, Config.BestEffort, redislock and redsync
-// grant no lock when something happens to their servers, and whether a key gets two
-// holders. It has only tests. This prints the figures in docs/performance.md, in about
-// three minutes:
+// Package pause measures how long Config.Strict, Config.BestEffort, redislock and redsync grant no
+// lock when something happens to their servers, and whether a key gets two holders. It has only
+// tests. This prints the figures in docs/performance.md, in about three minutes:
 //
 //	go test ./cmd/redlock-bench/internal/pause -run '^$' -bench Pause -benchtime 1x
 //

@@ -42,15 +42,15 @@ type Site struct {
 	Lead   time.Duration // how far a node's timers may run ahead; added to quorumlock's drift allowance
 	TTL    time.Duration // lock TTL; if zero, as in Library.Setup. Raises quorumlock's MaxTTL if necessary
 	Fresh  bool          // sets Config.DurableNodes, so that new and restarted nodes vote at once
-	Trace  Trace         `json:"-"` // used only if Library.Renews is true
+	Trace  Trace         `json:"-"` // hooks for renewed and lost leases; used only if Library.Renews
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
 
 	PoolSize int   // connections per node that redsync and redislock open in advance; if zero, go-redis's default pool
-	Down     []int // indexes of the nodes that are known to be unavailable
+	Down     []int // indexes in URLs of unavailable nodes, to which no connections are opened in advance
 
-	NodeTimeout       time.Duration // used only by quorumlock; if zero, the default listed in Library.Setup
-	AllowUnidentified bool          // used only by quorumlock
+	NodeTimeout       time.Duration // quorumlock's limit on the wait for replies; if zero, as in Library.Setup
+	AllowUnidentified bool          // lets quorumlock use nodes that hide their identity, as without INFO
 }
 
 // A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be

@@ -126,7 +126,7 @@ func Dial(urls []string, c redlock.Config) (Locker, error) {
 	return Dialer(redisaddr.Certificates{})(urls, c)
 }
 
-// Dialer returns a function like [Dial] whose nodes with TLS use certs.
+// Dialer returns a function that opens a quorumlock [Locker] on urls, and uses certs for TLS.
 func Dialer(certs redisaddr.Certificates) func(urls []string, c redlock.Config) (Locker, error) {
 	return func(urls []string, c redlock.Config) (Locker, error) {
 		l, err := admin.Dial(urls, certs, c)
@@ -154,6 +154,7 @@ func orNil(l *redlock.Lease, err error) (Lease, error) {
 	return l, nil
 }
 
+// toRedlockTrace returns a redlock.Trace that passes extend and loss events to the hooks of t.
 func (t Trace) toRedlockTrace() *redlock.Trace {
 	var to redlock.Trace
 	if t.Renewed != nil {

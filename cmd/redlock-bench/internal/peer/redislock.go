@@ -32,12 +32,13 @@ var redislockLibrary = Library{
 // redislockLocker adapts a redislock client to [Locker].
 type redislockLocker struct {
 	*redislock.Client
-	redis   *redis.Client // the client under Client, kept for Close
-	prefix  string        // prepended to every key
-	ttl     time.Duration
-	options *redislock.Options
+	redis   *redis.Client      // the connection pool that the embedded Client uses, kept for Close
+	prefix  string             // prepended to every key
+	ttl     time.Duration      // TTL of every lock
+	options *redislock.Options // passed to Obtain, to retry every redislockRetry
 }
 
+// openRedislock returns a Locker that uses redislock on the first node of s.
 func openRedislock(s Site) (Locker, error) {
 	c, err := s.newClient(0)
 	if err != nil {

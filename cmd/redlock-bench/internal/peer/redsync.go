@@ -39,6 +39,7 @@ type redsyncLocker struct {
 	clients []*goredis.Client // one per node, kept for Close
 }
 
+// openRedsync returns a Locker that uses redsync on all nodes of s, with options for each mutex.
 func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
 	l := &redsyncLocker{prefix: s.Prefix, options: options}
 	if s.TTL > 0 {

@@ -41,6 +41,7 @@ var rueidisDefaultLibrary = Library{
 // rueidisLocker adapts a rueidislock client to [Locker].
 type rueidisLocker struct{ rueidislock.Locker }
 
+// openRueidis returns a Locker that uses rueidislock, with the options o, on the first node of s.
 func openRueidis(s Site, o rueidislock.LockerOption) (Locker, error) {
 	client, err := rueidis.ParseURL(s.URLs[0])
 	if err == nil {

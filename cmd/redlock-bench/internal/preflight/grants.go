@@ -201,8 +201,8 @@ func grantCommand(n node, rules []string) string {
 
 // A login holds the settings of a node's URL that affect which ACL rules its clients need.
 type login struct {
-	user       string
-	db         int    // if not 0, clients send SELECT
+	user       string // ACL user name, or "" for the default user
+	db         int    // database number; if not 0, clients send SELECT
 	clientName string // if set, clients send CLIENT SETNAME
 	cluster    bool   // whether the URL names a whole Redis Cluster
 }

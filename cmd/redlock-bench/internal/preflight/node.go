@@ -21,8 +21,8 @@ type node struct {
 	audit redlock.NodeReport // this node's part of the audit
 
 	exclusion string   // the finding that keeps the node from voting, unless that is a quarantine; or ""
-	risks     []string // the audit's other problems and warnings
-	denied    []string // those of Plan.neededCommands that the ACL denies
+	risks     []string // the audit's problems and warnings that do not keep the node from voting
+	denied    []string // the commands that the benchmark needs and the node's ACL denies
 }
 
 // newNode returns node i of report, with its findings sorted into exclusion and risks.

@@ -22,8 +22,8 @@ import (
 
 // A Plan describes the benchmark that the nodes have to serve.
 type Plan struct {
-	Nodes  cli.NodeSet
-	Config redlock.Config // of the lockers under test
+	Nodes  cli.NodeSet    // the nodes as the user chose them: their kind, URLs and certificates
+	Config redlock.Config // the configuration of the lockers under test
 
 	// Comparison is set for the compare command. Advice then points to the run command, because
 	// compare has no flags such as -strict. A permission that only some libraries need does not stop

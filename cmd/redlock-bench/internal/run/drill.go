@@ -121,7 +121,7 @@ func (s settings) lengthAt(now time.Duration, acts []nodes.Played) time.Duration
 	return s.length + min(late, maxExtraLength)
 }
 
-// quarantine returns quarantinePeriod, or zero if -durable or -best-effort lets a restarted node vote.
+// quarantine returns how long a restarted node cannot vote: zero with -durable or -best-effort.
 func (s settings) quarantine() time.Duration {
 	if s.durable || s.bestEffort {
 		return 0
@@ -134,7 +134,8 @@ func (s settings) quarantine() time.Duration {
 // the unit in which nodes report uptime. With fencing tokens, it is at least 5s.
 func (s settings) quarantinePeriod() time.Duration { return s.quarantineFor(s.ttl) }
 
-// quarantineFor is like quarantinePeriod, for any value of Config.MaxTTL.
+// quarantineFor returns how long a node that may have lost locks cannot vote if Config.MaxTTL is
+// maxTTL: that TTL plus drift, rounded up to seconds, plus 1s. With -fenced, it is at least 5s.
 func (s settings) quarantineFor(maxTTL time.Duration) time.Duration {
 	need := maxTTL + peer.Drift(0).Over(maxTTL)
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second

@@ -16,34 +16,34 @@ import (
 
 // settings holds the parsed flags of a run or drill.
 type settings struct {
-	nodes   cli.NodeSet
-	workers int           // -c
-	length  time.Duration // -d: the duration of each phase of a run, or of a drill's load
-	ttl     time.Duration
+	nodes   cli.NodeSet     // -nodes: the nodes to start or connect to
+	workers int             // -c: the number of concurrent workers
+	length  time.Duration   // -d: the duration of each phase of a run, or of a drill's load
+	ttl     time.Duration   // -ttl: the TTL of each lock
 	keys    int             // number of shared keys
 	hold    time.Duration   // how long a shared key, or in a drill also a worker's own key, is held
 	rtt     []time.Duration // added round-trip delays, assigned to nodes in rotation
 	rate    int             // cycles per second on distinct keys; 0 means unlimited
 	seed    uint64          // for choosing keys and the nodes to fault
-	fenced  bool            // sets Config.Fenced
-	strict  bool            // sets Config.Strict
-	fair    bool            // sets Config.Fair
+	fenced  bool            // sets Config.Fenced: leases carry fencing tokens
+	strict  bool            // sets Config.Strict: a flush or failover also quarantines a node
+	fair    bool            // sets Config.Fair: waiting lockers queue instead of polling
 	durable bool            // nodes keep every key across a restart
 	json    string          // where to write the JSON report: a file name, "-" for stdout, "" for none
 
-	bestEffort bool         // sets Config.BestEffort
-	warnings   cli.Warnings // from parsing the flags
+	bestEffort bool         // sets Config.BestEffort: no node is quarantined
+	warnings   cli.Warnings // warnings from parsing the flags, printed before the session starts
 
 	// Flags of the run command.
 	cycles  int    // -n: cycles per phase; if 0, each phase runs for length
 	busy    int    // number of goroutines that keep trying a held key
 	history string // file for the events of all leases; "" for none
 
-	allowUnidentified bool // sets Config.AllowUnidentified
+	allowUnidentified bool // lets nodes vote that hide their identity, as behind a proxy or without INFO
 
 	// Flags of the drill command.
 	lockers     int           // number of lockers that the workers share; 1 in a run
-	nodeTimeout time.Duration // 0 means the library's default
+	nodeTimeout time.Duration // limit on the wait for the nodes' replies; 0 means the library's default
 	schedule    string        // value of -fault, or the expanded preset
 	plan        []nodes.Act   // parsed schedule with target nodes chosen
 	lengthGiven bool          // -d was set, so slow faults do not prolong the load

@@ -9,7 +9,7 @@ const outageGrace = 20 * time.Second
 // cycle could otherwise take a whole TTL to fail.
 type outageWatch struct {
 	limit      time.Duration // how long the run may go without a grant
-	quarantine time.Duration // added to limit once per outage, so that restarts cannot prolong it forever
+	quarantine time.Duration // added to limit if a node is quarantined; once per outage, so restarts cannot prolong it
 
 	outage      time.Duration // time since the last grant
 	quarantined bool          // whether a node was quarantined since the last grant

@@ -30,19 +30,21 @@ type outcomes struct {
 	LongestGapS     float64        `json:"longest_gap_s"`      // longest time without a grant
 	LongestGapFromS float64        `json:"longest_gap_from_s"` // start of the longest time without a grant
 	Calm            acquireLatency `json:"calm"`               // slowest acquire while all nodes were healthy
-	Minority        acquireLatency `json:"minority"`           // slowest while a minority was faulted or quarantined
+	Minority        acquireLatency `json:"minority"`           // slowest acquire with a faulted or quarantined minority
 	Recoveries      []recovery     `json:"recoveries"`         // one per majority outage
-	AimBeyondMS     float64        `json:"aim_beyond_ms"`      // target for Minority.LongestMS
-	AimFirstGrantS  float64        `json:"aim_first_grant_s"`  // target for each recovery's FirstGrantS
+	AimBeyondMS     float64        `json:"aim_beyond_ms"`      // target acquire latency while a minority is faulted
+	AimFirstGrantS  float64        `json:"aim_first_grant_s"`  // target time from a majority's return to the next grant
 }
 
-// acquireLatency describes the slowest of a set of acquires, excluding any wait for another holder.
+// An acquireLatency holds only the number of a drill's grants under one condition of the nodes, and
+// the slowest of them. Its latency excludes any wait for another holder.
 type acquireLatency struct {
-	Grants    int     `json:"grants"`     // number of acquires in the set
-	LongestMS float64 `json:"longest_ms"` // latency of the slowest
-	AtS       float64 `json:"at_s"`       // when the slowest acquire returned
+	Grants    int     `json:"grants"`     // number of successful acquires, among which the slowest is chosen
+	LongestMS float64 `json:"longest_ms"` // latency of the slowest acquire
+	AtS       float64 `json:"at_s"`       // when the slowest acquire returned, since the load began
 }
 
+// String formats the slowest latency, the number of grants and the time, or returns "none".
 func (b acquireLatency) String() string {
 	if b.Grants == 0 {
 		return "none"
@@ -53,8 +55,8 @@ func (b acquireLatency) String() string {
 // A recovery describes an outage of a majority of the nodes, and how soon locking resumed.
 type recovery struct {
 	SilentS     float64  `json:"silent_s"`      // when the majority stopped replying, since the load began
-	BackS       float64  `json:"back_s"`        // when a majority replied again
-	FirstGrantS *float64 `json:"first_grant_s"` // time from BackS to the next grant; nil if there was none
+	BackS       float64  `json:"back_s"`        // when a majority replied again, since the load began
+	FirstGrantS *float64 `json:"first_grant_s"` // time from the majority's return to the next grant; nil if none
 }
 
 // acquireTarget is the target for the slowest acquire while a minority is
@@ -120,8 +122,7 @@ func recoveryAdvice(out history.Outages, length, end time.Duration) string {
 	return ""
 }
 
-// measureOutcomes computes acquire latencies, the longest gap between grants, and
-// recovery times.
+// measureOutcomes computes acquire latencies, the longest gap between grants, and recovery times.
 func measureOutcomes(holds *journal.Journal, out history.Outages, end time.Duration) (*outcomes, error) {
 	o := &outcomes{Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
 	grants := journal.NewGrants(nil) // no warning: this spool is small and short-lived

@@ -12,11 +12,11 @@ import (
 // A quarantineFeed passes the quarantine events of all lockers to the timeline without
 // blocking the lockers.
 type quarantineFeed struct {
-	names []string      // the nodes' names in events, in the order of the nodes
+	names []string      // each node's name in the library's events, to find the node's index
 	ready chan struct{} // signaled after each new event
 
 	mu     sync.Mutex        // guards events
-	events []quarantineEvent // not yet returned by take
+	events []quarantineEvent // the reported quarantines that take has not yet returned
 }
 
 // A quarantineEvent is one locker's report that a node is quarantined.
@@ -59,8 +59,8 @@ func (f *quarantineFeed) take() (events []quarantineEvent) {
 
 // reportQuarantine describes one quarantine of a node. Times count from the start of the load.
 type reportQuarantine struct {
-	Node   string                  `json:"node"` // n1 is the first
-	Cause  redlock.QuarantineCause `json:"cause"`
+	Node   string                  `json:"node"`    // the quarantined node; n1 is the first
+	Cause  redlock.QuarantineCause `json:"cause"`   // why the node was quarantined, such as a restart
 	BeganS float64                 `json:"began_s"` // when the first locker noticed it; 0 if before the load
 	UntilS float64                 `json:"until_s"` // when it ends for the last locker
 

@@ -17,8 +17,8 @@ import (
 type recording struct {
 	holds  *journal.Journal // the leases of all phases
 	store  *journal.Store   // the fenced store that holders write to; only in a drill with -fenced
-	phases []*phase
-	warn   func(error) // reports the first failure to write a temporary file
+	phases []*phase         // all phases started so far
+	warn   func(error)      // reports the first failure to write a temporary file
 }
 
 // newRecording returns an empty recording that warns on text. The caller must close it.
@@ -75,7 +75,7 @@ type phase struct {
 	summary load.Summary     // counts and latencies of the collected cycles
 	grants  journal.Grants   // when each lease was acquired
 	holds   *journal.Journal // the recording's journal, shared by all phases
-	last    load.Cycle       // the collected cycle whose lease expires last
+	last    load.Cycle       // the collected cycle whose lease expires last, for couldSeeLeak
 }
 
 // collect moves the cycles that ended before the given time from the pool to the results,

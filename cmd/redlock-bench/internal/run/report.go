@@ -20,45 +20,45 @@ import (
 // but fields may be added. The suffix of a time field gives its unit.
 type report struct {
 	output.Heading
-	Settings    reportSettings     `json:"settings"`
-	Nodes       []reportNode       `json:"nodes"`
+	Settings    reportSettings     `json:"settings"`              // the flags and derived settings of the session
+	Nodes       []reportNode       `json:"nodes"`                 // each node's address and version before the load
 	Faults      []reportAct        `json:"faults,omitempty"`      // the acts of a drill, in order
 	Timeline    []interval         `json:"timeline,omitempty"`    // one entry for about each second of load
 	Quarantines []reportQuarantine `json:"quarantines,omitempty"` // in the order noticed
-	Phases      []reportPhase      `json:"phases"`
-	Busy        *reportBusy        `json:"busy,omitempty"`        // only with -busy
-	Outcome     *outcomes          `json:"outcome,omitempty"`     // drill only
+	Phases      []reportPhase      `json:"phases"`                // results of each workload
+	Busy        *reportBusy        `json:"busy,omitempty"`        // results of -busy, whose workers retry a held key
+	Outcome     *outcomes          `json:"outcome,omitempty"`     // drill only: how the faults affected locking
 	Stopped     string             `json:"stopped,omitempty"`     // why a run with -n ended early
-	Competition *reportCompetition `json:"competition,omitempty"` // run only
-	Check       reportCheck        `json:"check"`
+	Competition *reportCompetition `json:"competition,omitempty"` // run only: result of the final competition
+	Check       reportCheck        `json:"check"`                 // result of the final correctness check
 }
 
 // reportSettings holds the flag values and the settings derived from them.
 type reportSettings struct {
-	Nodes         string    `json:"nodes"`              // embedded, spawn, remote or compose
-	Schedule      string    `json:"schedule,omitempty"` // a drill's faults, in the syntax of -fault
-	Workers       int       `json:"workers"`
-	Lockers       int       `json:"lockers"`
-	PhaseS        float64   `json:"phase_s,omitempty"`  // duration of each phase; run only; omitted with -n
-	LengthS       float64   `json:"length_s,omitempty"` // drill only; after the load, includes any prolongation
-	LengthGiven   bool      `json:"-"`                  // whether -d fixed a drill's length
-	Cycles        int       `json:"cycles,omitempty"`   // per phase, with -n
-	TTLMS         float64   `json:"ttl_ms"`
-	QuarantineS   float64   `json:"quarantine_s"`              // quarantine period after a node restarts
-	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // omitted for the library's default
+	Nodes         string    `json:"nodes"`                     // kind of nodes: embedded, spawn, remote or compose
+	Schedule      string    `json:"schedule,omitempty"`        // a drill's faults, in the syntax of -fault
+	Workers       int       `json:"workers"`                   // number of concurrent workers, from -c
+	Lockers       int       `json:"lockers"`                   // number of lockers that the workers share
+	PhaseS        float64   `json:"phase_s,omitempty"`         // duration of each phase; run only; omitted with -n
+	LengthS       float64   `json:"length_s,omitempty"`        // a drill's duration; after the load, with prolongation
+	LengthGiven   bool      `json:"-"`                         // whether -d fixed a drill's length
+	Cycles        int       `json:"cycles,omitempty"`          // number of cycles in each phase, with -n
+	TTLMS         float64   `json:"ttl_ms"`                    // TTL of each lock
+	QuarantineS   float64   `json:"quarantine_s"`              // drill only: how long a restarted node cannot vote
+	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // timeout for the nodes' replies; omitted if default
 	Keys          int       `json:"keys"`                      // number of shared keys
-	HoldMS        float64   `json:"hold_ms"`                   // how long a key is held
-	Seed          uint64    `json:"seed"`
-	Fenced        bool      `json:"fenced"`
-	Strict        bool      `json:"strict"`
-	Fair          bool      `json:"fair"`
-	Durable       bool      `json:"durable"`          // nodes are assumed not to lose data
-	Proxied       bool      `json:"proxied"`          // connections go through in-process proxies
-	RTTMS         []float64 `json:"rtt_ms,omitempty"` // round-trip delays added to the nodes in rotation
-	Rate          int       `json:"rate,omitempty"`   // cycles scheduled per second, with -rate
+	HoldMS        float64   `json:"hold_ms"`                   // hold time of shared keys; in a drill also of own keys
+	Seed          uint64    `json:"seed"`                      // random seed for choosing keys and the nodes to fault
+	Fenced        bool      `json:"fenced"`                    // -fenced: leases carry fencing tokens
+	Strict        bool      `json:"strict"`                    // -strict: a flush or failover also quarantines a node
+	Fair          bool      `json:"fair"`                      // -fair: waiting lockers queue instead of polling
+	Durable       bool      `json:"durable"`                   // nodes are assumed not to lose data
+	Proxied       bool      `json:"proxied"`                   // connections go through in-process proxies
+	RTTMS         []float64 `json:"rtt_ms,omitempty"`          // round-trip delays added to the nodes in rotation
+	Rate          int       `json:"rate,omitempty"`            // cycles scheduled per second, with -rate
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
-	BestEffort        bool `json:"best_effort,omitempty"`
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // nodes that hide their identity may vote
+	BestEffort        bool `json:"best_effort,omitempty"`        // -best-effort: no node is quarantined
 }
 
 // reportNode describes a node at the start of the session.
@@ -71,21 +71,22 @@ type reportNode struct {
 
 // reportPhase holds the results of one workload.
 type reportPhase struct {
-	Name     string                   `json:"name"`                   // distinct, contended or kept
+	Name     string                   `json:"name"`                   // workload: distinct, contended or kept
 	Seconds  float64                  `json:"seconds"`                // duration of the phase
 	OK       int64                    `json:"ok"`                     // cycles that succeeded
-	Rate     float64                  `json:"cycles_per_s"`           // OK divided by Seconds
+	Rate     float64                  `json:"cycles_per_s"`           // successful cycles per second
 	Due      int64                    `json:"due,omitempty"`          // cycles scheduled by -rate
 	Failed   map[string]int64         `json:"failed"`                 // failed cycles, for each of load.FailureNames
 	CutShort int64                    `json:"cut_short"`              // cycles interrupted by the end of the phase
-	Took     map[string]*load.Latency `json:"latency"`                // of successful cycles, keyed by cycleSteps
+	Took     map[string]*load.Latency `json:"latency"`                // latency of successful cycles, by cycleSteps
 	Errors   map[string]string        `json:"first_errors,omitempty"` // first error of each kind of failure
 
-	FailedTook      map[string]*load.Latency `json:"failed_latency"`               // failed calls, keyed by step; nil for a step without failures
-	LongestGapS     float64                  `json:"longest_gap_s,omitempty"`      // longest time without a grant; omitted for renewed leases
-	LongestGapFromS *float64                 `json:"longest_gap_from_s,omitempty"` // since the load began
+	FailedTook  map[string]*load.Latency `json:"failed_latency"`          // failed calls, keyed by step; nil for a step without failures
+	LongestGapS float64                  `json:"longest_gap_s,omitempty"` // longest time without a grant; omitted for renewed leases
+	// LongestGapFromS is when the longest time without a grant began, since the load began.
+	LongestGapFromS *float64 `json:"longest_gap_from_s,omitempty"`
 
-	ServerCPU []serverLoad `json:"server_cpu,omitempty"` // run only
+	ServerCPU []serverLoad `json:"server_cpu,omitempty"` // each node's CPU use during the phase; run only
 }
 
 // cycleSteps names the timed parts of a cycle in text and JSON reports.
@@ -115,14 +116,14 @@ func (p reportPhase) Latencies() string {
 type reportCheck struct {
 	Clean       bool     `json:"clean"`                  // whether the check passed
 	Holds       int      `json:"holds"`                  // number of leases checked
-	Keys        int      `json:"keys"`                   // number of distinct keys among them
+	Keys        int      `json:"keys"`                   // number of distinct keys among the checked leases
 	Fenced      int      `json:"fenced"`                 // holds whose fencing token was checked
 	Appended    int      `json:"appended,omitempty"`     // writes accepted by a drill's fenced store
 	Overlaps    int      `json:"overlaps"`               // times that a key had two holders at once
 	FenceFaults int      `json:"fence_faults"`           // duplicate, decreasing or missing fencing tokens
 	StoreFaults int      `json:"store_faults,omitempty"` // lost, duplicated or reordered writes
 	Left        int      `json:"left"`                   // lock keys left on the nodes
-	Asked       int      `json:"nodes_asked"`            // nodes scanned for leftover keys
+	Asked       int      `json:"nodes_asked"`            // number of nodes scanned for leftover keys
 	NotAsked    []string `json:"not_asked,omitempty"`    // nodes that could not be scanned, with the error
 	Faults      []string `json:"faults,omitempty"`       // descriptions of violations; a long list is truncated
 	Close       string   `json:"close,omitempty"`        // error from closing the lockers

@@ -147,11 +147,11 @@ func (s settings) phases() []load.Config {
 	}}
 }
 
-// reportBusy holds the results of the -busy workload.
+// reportBusy holds the results of -busy, whose workers keep trying a key that stays held.
 type reportBusy struct {
 	Goroutines int               `json:"goroutines"`             // number of workers, from -busy
-	Tries      int64             `json:"tries"`                  // their attempts to acquire the held key
-	Failed     map[string]int64  `json:"failed"`                 // keyed by load.FailureNames; "held" is expected
+	Tries      int64             `json:"tries"`                  // number of the workers' attempts on the held key
+	Failed     map[string]int64  `json:"failed"`                 // counts by load.FailureNames; "held" is expected
 	Errors     map[string]string `json:"first_errors,omitempty"` // first error of each kind, except "held"
 }
 

@@ -21,7 +21,7 @@ type testbed struct {
 	*cluster.Cluster
 	prefix      string           // the session's key prefix
 	checked     preflight.Result // the result of checking the nodes before the load
-	lockers     []peer.Locker    // with -busy, the last one holds the busy key
+	lockers     []peer.Locker    // the lockers under test; with -busy, the last one holds the busy key
 	quarantines *quarantineFeed  // the quarantines that the lockers report
 }
 
@@ -126,7 +126,7 @@ func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 	return nil
 }
 
-// maxTTL returns the value for Config.MaxTTL.
+// maxTTL returns the lockers' Config.MaxTTL, which determines the length of a quarantine.
 func (s settings) maxTTL() time.Duration {
 	awaitsMarkers := s.strict && s.nodes.Kind == cli.KindRemote
 	if s.isDrill() || awaitsMarkers {

@@ -25,7 +25,7 @@ var textFuncs = map[string]any{
 // texts holds the templates of the text report's sections.
 var texts = template.Must(template.New("").Funcs(textFuncs).Parse(textSource))
 
-// render executes the template named text and writes the result to w.
+// render executes the report template named text with the data in about, and writes to w.
 func render(w io.Writer, text string, about any) {
 	var b strings.Builder
 	if err := texts.ExecuteTemplate(&b, text, about); err != nil {

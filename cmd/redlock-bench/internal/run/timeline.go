@@ -17,10 +17,10 @@ import (
 // A timeline prints live progress, with lines for each second, fault and quarantine,
 // and records the same data for the report.
 type timeline struct {
-	out       io.Writer
+	out       io.Writer      // receives the progress lines
 	epoch     time.Time      // start of the load, from which all times count
 	phases    []*phase       // the phases that are running
-	intervals []interval     // those printed so far
+	intervals []interval     // the summaries of each second that were printed so far
 	acts      []nodes.Played // the acts that have finished, in order
 	fault     []nodes.Fault  // current fault of each node, or ""
 	last      time.Duration  // start of the current interval
@@ -28,8 +28,8 @@ type timeline struct {
 
 	timeLeft func(now time.Duration) time.Duration // if not nil, returns how much longer the load must run
 
-	feed        *quarantineFeed    // the lockers' events, for recordQuarantines
-	quarantines []reportQuarantine // those printed so far
+	feed        *quarantineFeed    // quarantine events from the lockers, not yet printed
+	quarantines []reportQuarantine // the node quarantines that were printed so far
 }
 
 // An interval summarizes about one second of load. Its JSON field names are
@@ -38,9 +38,9 @@ type interval struct {
 	UntilS    float64          `json:"until_s"`                 // end of the interval, since the load started
 	Grants    int64            `json:"grants"`                  // successful acquires, except of renewed leases
 	Rate      float64          `json:"grants_per_s"`            // Grants per second
-	P99Own    float64          `json:"p99_own_us,omitempty"`    // acquire latency on uncontended keys
-	P99Shared float64          `json:"p99_shared_us,omitempty"` // acquire latency on shared keys
-	Failed    map[string]int64 `json:"failed,omitempty"`        // nonzero counts, keyed by load.FailureNames
+	P99Own    float64          `json:"p99_own_us,omitempty"`    // p99 acquire latency on uncontended keys, in µs
+	P99Shared float64          `json:"p99_shared_us,omitempty"` // p99 acquire latency on shared keys, in µs
+	Failed    map[string]int64 `json:"failed,omitempty"`        // failed cycles by load.FailureNames; no zero counts
 	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that were faulted at the end of the interval
 }
 

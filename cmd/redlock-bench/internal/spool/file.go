@@ -51,7 +51,7 @@ func (f *tempFile[T]) moveToMemory() error {
 	return nil
 }
 
-// writeFile is like write, but returns an error instead of moving to memory.
+// writeFile writes records to disk at index, and creates the file first if there is none.
 func (f *tempFile[T]) writeFile(records []T, index int64) error {
 	if f.file == nil {
 		file, err := createTemp()
@@ -64,7 +64,7 @@ func (f *tempFile[T]) writeFile(records []T, index int64) error {
 	return fileError("write", err)
 }
 
-// read fills records, starting at index.
+// read fills records with the stored records that start at index, from the file or from memory.
 func (f *tempFile[T]) read(records []T, index int64) error {
 	if f.memory != nil {
 		copy(records, f.memory[index:])
@@ -98,6 +98,7 @@ func fileError(op string, err error) error {
 	return fmt.Errorf("%s a temporary file in %s: %w: set %s to a writable directory with free space", op, os.TempDir(), err, dirVariable)
 }
 
+// sizeOf returns the number of bytes that one T occupies, in memory and in the file.
 func sizeOf[T any]() int64 {
 	var record T
 	return int64(unsafe.Sizeof(record))

@@ -7,8 +7,7 @@ import "os"
 // dirVariable is the environment variable that sets os.TempDir.
 const dirVariable = "TMPDIR"
 
-// createTemp creates a file and unlinks it, so that not even a killed process leaves it
-// behind.
+// createTemp creates a file and unlinks it, so that not even a killed process leaves it behind.
 func createTemp() (*os.File, error) {
 	file, err := os.CreateTemp("", "redlock-bench-")
 	if err != nil {

@@ -9,7 +9,7 @@ const readAhead = 64
 type cursor[T any] struct {
 	buffer    [readAhead]T // the records that were read from the file last
 	unread    []T          // the part of buffer that has not been yielded yet
-	next, end int64        // range of the records that are not buffered yet
+	next, end int64        // the chunk's records at file indexes [next, end) are not buffered yet
 }
 
 // fill reads the next records. It leaves c.unread empty at the end of the chunk.
@@ -52,8 +52,8 @@ func (s *Spool[T]) merge(yield func(T) bool) error {
 
 // A cursorHeap orders cursors by their next record. It implements heap.Interface.
 type cursorHeap[T any] struct {
-	cursors []*cursor[T]
-	compare func(a, b T) int
+	cursors []*cursor[T]     // one for each chunk that has records left, in heap order
+	compare func(a, b T) int // the Spool's order of records
 }
 
 func (h *cursorHeap[T]) Len() int      { return len(h.cursors) }

@@ -14,12 +14,12 @@ import (
 // After an error, a Spool drops new records and yields no more; see Err. It is not safe
 // for concurrent use.
 type Spool[T any] struct {
-	compare func(a, b T) int
-	chunk   []T // the records that are not in the file
-	file    tempFile[T]
-	stored  int64 // number of records in the file
-	sorted  bool  // whether each chunk is sorted; Add clears it
-	err     error // the first failure of the file; see Err
+	compare func(a, b T) int // defines the order in which Sorted yields records
+	chunk   []T              // the records that are not in the file
+	file    tempFile[T]      // holds the chunks that were moved out of memory
+	stored  int64            // number of records in the file
+	sorted  bool             // whether each chunk is sorted; Add clears it
+	err     error            // the first failure of the file; see Err
 }
 
 // New returns an empty Spool that keeps chunkSize records in memory and orders records

@@ -24,19 +24,19 @@ type FakeLocker struct {
 	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
 	ReleaseErr error                                 // returned by every release
 	Lifetime   time.Duration                         // lease duration; 0 means one hour
-	OnBlocked  func(waiting int64)                   // called when a waiting Acquire finds the key held
+	OnBlocked  func(waiting int64)                   // called when Acquire finds the key held; see remainingCalled
 	OnRelease  func(ctx context.Context, key string) // called on each release
 	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
-	n, waiting      atomic.Int64 // numbers of attempts so far, and of Acquire calls in progress
+	n, waiting      atomic.Int64 // n counts all attempts; waiting counts the Acquire calls in progress
 	remainingCalled atomic.Bool  // set once a holder has called Remaining; enables OnBlocked
 }
 
 // A fakeLease is the peer.RenewableLease that a FakeLocker grants. Its KeepAlive does nothing.
 type fakeLease struct {
 	*FakeLocker
-	key   string
-	fence fence.Token
+	key   string             // the lock key that the lease holds
+	fence fence.Token        // fencing token from FakeLocker.NextFence, or zero
 	ctx   context.Context    // done when the lease expires or is released
 	stop  context.CancelFunc // cancels ctx
 	ends  time.Time          // when the lease expires
