@@ -331,7 +331,7 @@ func TestErrorsHavePrefixOnce(t *testing.T) {
 			}
 		}
 		errOf := func(_ any, err error) error { return err }
-		for _, err := range []error{ErrHeld, ErrNoQuorum, ErrTooSlow, ErrLost, ErrReleased, ErrClosed, ErrInvalid, errMayRepeat} {
+		for _, err := range []error{ErrHeld, ErrNoQuorum, ErrTooSlow, ErrLost, ErrReleased, ErrClosed, ErrInvalid, errResendMayRun} {
 			check(err, err)
 		}
 		check(errExpiredInClose, ErrLost, ErrClosed)
