@@ -32,7 +32,7 @@ func (access) HeldError(key string) error {
 }
 
 func (a access) LatestFailure(key string) error {
-	failure := latestFailure(a.l.queue.LastFailure(key))
+	failure := failureFromQueue(a.l.queue.LastFailure(key))
 	if failure == nil || !a.l.queue.Awaited(key) {
 		return nil
 	}

@@ -35,14 +35,14 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 		}
 	}
 	if !t.Mine {
-		return interruptedResult(l.outcomeError(ctx, quorum.Short), latestFailure(t.LastFailure))
+		return interruptedResult(l.outcomeError(ctx, quorum.Short), failureFromQueue(t.LastFailure))
 	}
 	return l.takeTurn(ctx, key, t)
 }
 
-// latestFailure returns the failure that a [turn.Turn.LastFailure] stands for, or nil. It is
+// failureFromQueue returns the failure that a [turn.Turn.LastFailure] stands for, or nil. It is
 // shared with other callers.
-func latestFailure(latest error) *AttemptError {
+func failureFromQueue(latest error) *AttemptError {
 	if latest == turn.ErrHeldLocally {
 		return &heldLocally
 	}
@@ -52,7 +52,7 @@ func latestFailure(latest error) *AttemptError {
 
 // takeTurn makes attempts on key until one succeeds or ctx is done, and ends turn t.
 func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
-	r := retrier{locker: l, previous: latestFailure(t.LastFailure)}
+	r := retrier{locker: l, previous: failureFromQueue(t.LastFailure)}
 	pacer, _ := t.Wait.(pacer)
 	var won *Lease
 	var wasted bool
