@@ -42,7 +42,7 @@ func TestMaxWaitDoesNotCutReleaseShortIfHookPanics(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(1)
 				l := newLocker(t, nodes, Config{NodeTimeout: time.Second, Trace: &Trace{Acquired: func(AcquireEvent) {
-					mem[0].Set(func(b *nodetest.Behaviour) { b.Late = 2 * (limit + cleanupGrace) })
+					mem[0].Set(func(b *nodetest.Behaviour) { b.Late = 2 * (limit + releaseGrace) })
 					panic("hook")
 				}}})
 				defer func() {

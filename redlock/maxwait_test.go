@@ -151,7 +151,7 @@ func TestMaxWaitIsNotOverrunByReleases(t *testing.T) {
 			blockWays(t, newLocker(t, nodes, Config{Fair: true}))
 			l, start := newLocker(t, nodes, Config{Fair: true}), time.Now()
 			time.AfterFunc(200*time.Millisecond, func() { time.AfterFunc(2*time.Second, mem[0].Stop()) })
-			if err := do(t.Context(), l.WithMaxWait(time.Second), noWork); Ran(err) || time.Since(start) > time.Second+cleanupGrace {
+			if err := do(t.Context(), l.WithMaxWait(time.Second), noWork); Ran(err) || time.Since(start) > time.Second+releaseGrace {
 				t.Errorf("%s: got %v after %v, want a failure at the limit", name, err, time.Since(start))
 			}
 			time.Sleep(time.Until(start.Add(2300 * time.Millisecond)))
