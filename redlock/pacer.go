@@ -30,7 +30,7 @@ func stopPacer(p pacer) {
 // has yielded to other processes.
 func (l *Locker) newPacer(key string, yielded bool) pacer {
 	if l.cfg.Fair {
-		return &queuePacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
+		return &fairPacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
 	}
 	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
 	if yielded {
@@ -74,15 +74,15 @@ func (l *Locker) readDelay(size int) time.Duration {
 	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
 }
 
-// A queuePacer is the pacer of Config.Fair. It keeps the process in the nodes' queues and
+// A fairPacer is the pacer of Config.Fair. It keeps the process in the nodes' queues and
 // pauses until its turn.
-type queuePacer struct {
+type fairPacer struct {
 	locker  *Locker
 	waiter  *fair.Waiter
 	outages int // failures that were not contention
 }
 
-func (p *queuePacer) pause(ctx context.Context, failed result) error {
+func (p *fairPacer) pause(ctx context.Context, failed result) error {
 	l := p.locker
 	voters := l.contendingVoters(failed.err.Votes)
 	switch {
@@ -103,9 +103,9 @@ func (p *queuePacer) pause(ctx context.Context, failed result) error {
 	return l.interruption(ctx)
 }
 
-func (p *queuePacer) plan(plan attemptPlan) attemptPlan {
+func (p *fairPacer) plan(plan attemptPlan) attemptPlan {
 	plan.waiter = p.waiter
 	return plan
 }
 
-func (p *queuePacer) stop() { p.waiter.Leave() }
+func (p *fairPacer) stop() { p.waiter.Leave() }
