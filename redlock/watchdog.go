@@ -281,9 +281,9 @@ func (w *watchlist) count(l *Lease, delta int) {
 	}
 }
 
-// maxGroup is the number of simultaneous renewals at which no early ones are added.
+// maxRenewalGroup is the number of simultaneous renewals at which no early ones are added.
 // Larger groups save little, and delay other operations.
-const maxGroup = 128
+const maxRenewalGroup = 128
 
 // takeDue returns the leases that are due at the given time. If there is a renewal
 // among them, it adds those that may be renewed early, so that they share a round
@@ -292,7 +292,7 @@ func (w *watchlist) takeDue(at time.Duration) (due []*Lease) {
 	for renewals := 0; ; {
 		l := w.due[0]
 		left := l.watched.due - at
-		if renewals > 0 && renewals < maxGroup {
+		if renewals > 0 && renewals < maxRenewalGroup {
 			left -= l.earlyRenewal(l.watched.renew)
 		}
 		if left > 0 {

@@ -79,11 +79,11 @@ func TestEarlyRenewalsAreLimited(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const ttl = 6 * time.Second
 		largest := 0
-		for _, n := range groupSizes(keepSpreadLeases(t, 4*maxGroup, ttl, ttl/60)) {
+		for _, n := range groupSizes(keepSpreadLeases(t, 4*maxRenewalGroup, ttl, ttl/60)) {
 			largest = max(largest, n)
 		}
-		if largest != maxGroup {
-			t.Errorf("the largest group had %d renewals, want %d", largest, maxGroup)
+		if largest != maxRenewalGroup {
+			t.Errorf("the largest group had %d renewals, want %d", largest, maxRenewalGroup)
 		}
 	})
 }
