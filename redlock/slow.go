@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
-// attemptInTime makes an attempt on key, unless the nodes are too slow for it. Such an
+// attemptUnlessTooSlow makes an attempt on key, unless the nodes are too slow for it. Such an
 // attempt would fail, but keep the key from other clients until it has been undone.
-func (l *Locker) attemptInTime(ctx context.Context, key string, plan attemptPlan) result {
+func (l *Locker) attemptUnlessTooSlow(ctx context.Context, key string, plan attemptPlan) result {
 	if l.areNodesTooSlow(ctx) {
 		if res := l.checkLatency(ctx, key); res.err != nil {
 			return res

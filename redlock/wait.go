@@ -70,7 +70,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		pacer = l.newPacer(key, t.Yield > 0)
 	}
 	try := func() result {
-		res := l.attemptInTime(ctx, key, l.planAttempt(pacer))
+		res := l.attemptUnlessTooSlow(ctx, key, l.planAttempt(pacer))
 		won = res.lease
 		wasted = res.interrupted && r.failures == 0
 		return res
