@@ -56,31 +56,31 @@ func newWatchdog(c clock.Clock) *watchdog {
 
 // watch starts tracking l, or reschedules it after its expiry or renewal state
 // has changed.
-func (k *watchdog) watch(l *Lease, now clock.Instant) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if now.Lower(k.planned) <= 0 { // now may predate a jump that has already been handled
-		now = k.clock.Now()
+func (wd *watchdog) watch(l *Lease, now clock.Instant) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	if now.Lower(wd.planned) <= 0 { // now may predate a jump that has already been handled
+		now = wd.clock.Now()
 	}
-	l.mu.Lock() // under k.mu, so that stale state cannot overwrite newer state
+	l.mu.Lock() // under wd.mu, so that stale state cannot overwrite newer state
 	w := watched{start: l.start, validity: l.validity - l.locker.notice, renew: l.renewAfter(now)}
 	ended := l.ended != nil
 	l.mu.Unlock()
 	if ended {
 		return
 	}
-	k.detectJump(now) // the clock may jump back before the next tick
+	wd.detectJump(now) // the clock may jump back before the next tick
 	w.index = l.watched.index
 	l.watched = w
-	k.schedule(l, now)
+	wd.schedule(l, now)
 	if w.index == 0 {
-		k.insert(l)
+		wd.insert(l)
 	} else {
-		k.reorder(l)
+		wd.reorder(l)
 	}
-	k.recent = l.checkInterval()
-	if min(l.watched.due, k.ticked+k.recent) < k.next || k.next == 0 {
-		k.wakeUp() // l is due, or needs a tick, before the next wakeup
+	wd.recent = l.checkInterval()
+	if min(l.watched.due, wd.ticked+wd.recent) < wd.next || wd.next == 0 {
+		wd.wakeUp() // l is due, or needs a tick, before the next wakeup
 	}
 }
 
@@ -90,18 +90,18 @@ func (l *Lease) checkInterval() time.Duration {
 	return min(max(time.Millisecond, l.locker.ttl/20), maxTick)
 }
 
-// detectJump sets k.stale if the wall or boot clock has moved against the
-// monotonic clock since all deadlines were computed. k.mu must be held.
-func (k *watchdog) detectJump(now clock.Instant) {
-	elapsed := now.Lower(k.planned)
-	ahead, behind := now.Upper(k.planned)-elapsed, elapsed-now.Wall().Sub(k.planned.Wall())
-	k.stale = k.stale || max(ahead, behind) >= minJump
+// detectJump sets wd.stale if the wall or boot clock has moved against the
+// monotonic clock since all deadlines were computed. wd.mu must be held.
+func (wd *watchdog) detectJump(now clock.Instant) {
+	elapsed := now.Lower(wd.planned)
+	ahead, behind := now.Upper(wd.planned)-elapsed, elapsed-now.Wall().Sub(wd.planned.Wall())
+	wd.stale = wd.stale || max(ahead, behind) >= minJump
 }
 
 // schedule computes l's next deadline. It measures the time that l has used up
 // with Instant.Upper, and expresses the deadline on the monotonic clock
-// (Instant.Lower), on which the watchdog sleeps. k.mu must be held.
-func (k *watchdog) schedule(l *Lease, now clock.Instant) {
+// (Instant.Lower), on which the watchdog sleeps. wd.mu must be held.
+func (wd *watchdog) schedule(l *Lease, now clock.Instant) {
 	w := &l.watched
 	if w.lost {
 		return
@@ -110,58 +110,58 @@ func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	if w.renew > 0 {
 		left = min(left, w.renew)
 	}
-	w.due = now.Lower(k.epoch) + left - now.Upper(w.start)
+	w.due = now.Lower(wd.epoch) + left - now.Upper(w.start)
 }
 
 // undoLater schedules the deletion of a lost lease's keys. The holder may rely
 // on an earlier result of Remaining instead of on Context, so the deletion
 // waits until the latest expiry ever reported has passed, even on the slowest
 // clock. The lease stays watched until then, so that Close finds it.
-func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (wd *watchdog) undoLater(l *Lease, now clock.Instant) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
 	if l.watched.index == 0 {
 		return // released meanwhile
 	}
 	l.mu.Lock()
 	left := l.reportedExpiry - now.Lower(l.acquiredAt)
 	l.mu.Unlock()
-	l.watched = watched{index: l.watched.index, due: now.Lower(k.epoch) + max(0, left), lost: true}
-	k.reorder(l)
-	k.wakeUp()
+	l.watched = watched{index: l.watched.index, due: now.Lower(wd.epoch) + max(0, left), lost: true}
+	wd.reorder(l)
+	wd.wakeUp()
 }
 
 // remove stops tracking l.
-func (k *watchdog) remove(l *Lease) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.delete(l)
+func (wd *watchdog) remove(l *Lease) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	wd.delete(l)
 }
 
 // isWatching reports whether a watched lease has token. The lease may be lost
 // and awaiting cleanup.
-func (k *watchdog) isWatching(token Token) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.hasToken(token)
+func (wd *watchdog) isWatching(token Token) bool {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	return wd.hasToken(token)
 }
 
 // leases returns all watched leases.
-func (k *watchdog) leases() []*Lease {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return append([]*Lease(nil), k.due...)
+func (wd *watchdog) leases() []*Lease {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	return append([]*Lease(nil), wd.due...)
 }
 
-func (k *watchdog) wakeUp() { wakeup.Signal(k.wake) }
+func (wd *watchdog) wakeUp() { wakeup.Signal(wd.wake) }
 
 // run handles leases as they become due, until stop is closed. Close waits for
 // it.
-func (k *watchdog) run(stop <-chan struct{}) {
-	timer := k.clock.NewTimer(maxTick)
+func (wd *watchdog) run(stop <-chan struct{}) {
+	timer := wd.clock.NewTimer(maxTick)
 	defer timer.Stop()
 	for {
-		due, now, wait := k.collectDue()
+		due, now, wait := wd.collectDue()
 		for _, l := range due {
 			l.handleDue(now)
 		}
@@ -172,7 +172,7 @@ func (k *watchdog) run(stop <-chan struct{}) {
 		}
 		select {
 		case <-fired:
-		case <-k.wake:
+		case <-wd.wake:
 		case <-stop:
 			return
 		}
@@ -181,35 +181,35 @@ func (k *watchdog) run(stop <-chan struct{}) {
 
 // collectDue returns the leases that are due, the current time and the time until
 // the next check. wait is zero if the watchdog is idle.
-func (k *watchdog) collectDue() (due []*Lease, now clock.Instant, wait time.Duration) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now = k.clock.Now() // under k.mu, so that no lease starts later
-	k.ticked, k.next = now.Lower(k.epoch), 0
+func (wd *watchdog) collectDue() (due []*Lease, now clock.Instant, wait time.Duration) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	now = wd.clock.Now() // under wd.mu, so that no lease starts later
+	wd.ticked, wd.next = now.Lower(wd.epoch), 0
 	// Tick once more for a lease that is already released. Otherwise each of a
 	// series of brief leases would wake the watchdog.
-	wait, k.recent = k.recent, 0
-	if len(k.due) > 0 {
-		k.detectJump(now)
-		if k.stale {
-			k.replan(now)
+	wait, wd.recent = wd.recent, 0
+	if len(wd.due) > 0 {
+		wd.detectJump(now)
+		if wd.stale {
+			wd.replan(now)
 		}
-		due = k.takeDue(k.ticked)
-		wait = min(cmp.Or(wait, maxTick), k.tick(), k.due[0].watched.due-k.ticked)
+		due = wd.takeDue(wd.ticked)
+		wait = min(cmp.Or(wait, maxTick), wd.tick(), wd.due[0].watched.due-wd.ticked)
 	}
 	if wait > 0 {
-		k.next = k.ticked + wait
+		wd.next = wd.ticked + wait
 	}
 	return due, now, wait
 }
 
-// replan recomputes all deadlines. k.mu must be held.
-func (k *watchdog) replan(now clock.Instant) {
-	for _, l := range k.due {
-		k.schedule(l, now)
+// replan recomputes all deadlines. wd.mu must be held.
+func (wd *watchdog) replan(now clock.Instant) {
+	for _, l := range wd.due {
+		wd.schedule(l, now)
 	}
-	heap.Init(&k.due)
-	k.planned, k.stale = now, false
+	heap.Init(&wd.due)
+	wd.planned, wd.stale = now, false
 }
 
 // handleDue expires, renews or cleans up a lease whose deadline has passed.
