@@ -598,7 +598,7 @@ func TestAuditFollowsACLChanges(t *testing.T) {
 }
 
 // A restarted server may have a new configuration.
-func TestAuditProbesAgainAfterRestart(t *testing.T) {
+func TestAuditRetriesDeniedCommandAfterRestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 1, respfake.Options{})
 		l := newLocker(t, nodes, Config{})

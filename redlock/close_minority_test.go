@@ -235,7 +235,7 @@ func TestCloseDoesNotWaitForFailedServers(t *testing.T) {
 	}
 }
 
-// isLaneIdle reports whether l has met node i and has nothing to send to it.
+// isLaneIdle reports whether l has tried to connect to node i, and has nothing to send to it.
 func isLaneIdle(l *Locker, i int) bool {
 	queued, due, open := laneBacklog(laneOf(l, i))
 	return l.nodes.FirstConnectDone(i) && queued+due+open == 0

@@ -422,15 +422,15 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		lease := acquire(t, newLocker(t, nodes, Config{}), "k")
-		claim := weak.Make(lease.tracker)
+		tracker := weak.Make(lease.tracker)
 		synctest.Wait()
 		if err := lease.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		runtime.GC()
-		if claim.Value() != nil {
-			t.Error("the released lease's claim is still reachable")
+		if tracker.Value() != nil {
+			t.Error("the released lease's tracker is still reachable")
 		}
 	})
 }

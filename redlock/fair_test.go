@@ -1005,7 +1005,7 @@ func TestListenerIgnoresQuarantinedNodes(t *testing.T) {
 }
 
 // A node drops a waiter that claims to listen but has no subscription.
-func TestListenerLossKeepsWaitersPlace(t *testing.T) {
+func TestListenerLossKeepsWaitersPosition(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		var lost atomic.Bool
 		rare := rarely()
@@ -1041,7 +1041,7 @@ func TestListenerRarelyRetriesRefusedSubscription(t *testing.T) {
 	})
 }
 
-func TestFairPlacePassesToNextGoroutine(t *testing.T) {
+func TestFairPositionPassesToNextGoroutine(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		lease, a := s.hold(), s.locker(Config{Name: "a"})
 		first, other := s.wait(a.Acquire), s.wait(s.locker(Config{Name: "b"}).Acquire)
@@ -1051,7 +1051,7 @@ func TestFairPlacePassesToNextGoroutine(t *testing.T) {
 			time.Sleep(10 * fairRTT)
 			s.wantQueue("a b")
 		}
-		// The place is good for one turn.
+		// The position is good for one turn.
 		for _, c := range []*waitingCall{third, other, fourth} {
 			s.release(lease)
 			lease = s.wantServed(c, 3*fairRTT)
@@ -1063,7 +1063,7 @@ func TestFairPlacePassesToNextGoroutine(t *testing.T) {
 
 // Each of a burst of calls gives up during its first attempt. Their process must not keep
 // the key reserved meanwhile, and must serve the remaining calls in order.
-func TestFairDoomedCallsLosePlaceButKeepOrder(t *testing.T) {
+func TestFairDoomedCallsLosePositionButKeepOrder(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		lease, l := s.hold(), s.locker(Config{})
 		doomed := []*waitingCall{s.wait(l.Acquire)}

@@ -81,7 +81,7 @@ func TestReadyReturnsWhenQuarantineEnds(t *testing.T) {
 	})
 }
 
-func TestReadyNoticesHangThatOtherCallsHaveMet(t *testing.T) {
+func TestReadyNoticesHangThatOtherCallsWaitFor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{})

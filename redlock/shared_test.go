@@ -289,7 +289,7 @@ func TestSharedAdmitsWaitingReadersTogether(t *testing.T) {
 }
 
 // The first reader finds the key free, and a writer joins the queue before the others follow.
-func TestSharedFollowersWaitForEarlierWriter(t *testing.T) {
+func TestSharedGroupWaitsForEarlierWriter(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		const trip = 10 * time.Millisecond
 		ways, nodes := clientPaths(s.mem)

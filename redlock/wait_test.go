@@ -904,7 +904,7 @@ func TestWaiterPausesAfterGrantsThatCameTooSlowly(t *testing.T) {
 	})
 }
 
-// A probe would use up half of the call's time.
+// A latency check would use up half of the call's time.
 func TestOldSlowReplyDoesNotDelayAcquire(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const trip = 20 * time.Millisecond
