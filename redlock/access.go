@@ -10,12 +10,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
+// init registers the functions through which other packages of this module reach unexported state.
 func init() {
 	lockaccess.Wrap = func(l any) any { return lockaccess.Access[*Locker](access{l.(*Locker)}) }
 	lockaccess.LeavesNoQuorum = func(e any) bool { return e.(QuarantineEvent).noQuorum }
 }
 
-// access implements [lockaccess.Access], which documents its methods.
+// access gives package jobs a Locker's internals. [lockaccess.Access] documents its methods.
 type access struct{ l *Locker }
 
 func (a access) Now() clock.Instant          { return a.l.clock.Now() }
@@ -27,10 +28,12 @@ func (a access) Retries() *jobcall.Retries   { return &a.l.jobRetries }
 
 func (a access) Sleep(ctx context.Context, d time.Duration) error { return a.l.sleep(ctx, d) }
 
+// HeldError returns an error like that of an acquire that has found key held.
 func (access) HeldError(key string) error {
 	return &AttemptError{Op: "acquire", Key: key, causes: []error{ErrHeld}}
 }
 
+// LatestFailure returns the last failure of the goroutines that wait for key, or nil if none waits.
 func (a access) LatestFailure(key string) error {
 	failure := failureFromQueue(a.l.queue.LastFailure(key))
 	if failure == nil || !a.l.queue.Awaited(key) {
@@ -51,10 +54,13 @@ func (a access) LimitWait(ctx context.Context) (context.Context, context.CancelF
 	return a.l.limitWait(ctx)
 }
 
+// TryAcquire is like Locker.TryAcquire, but waits for replies no longer than limit.
 func (a access) TryAcquire(ctx context.Context, key string, limit time.Duration) (any, error) {
 	return a.l.tryAcquire(ctx, key, min(limit, a.l.nodeTimeout))
 }
 
+// IsHung reports whether too few nodes can vote, and an attempt would wait for one that is
+// connecting or has owed a reply for d.
 func (a access) IsHung(d time.Duration) bool {
 	now := a.l.clock.Now()
 	faults, outage := a.l.nodeFaults(d, now)
@@ -66,12 +72,16 @@ func (a access) IsHung(d time.Duration) bool {
 	return false
 }
 
+// WithoutNotice returns a Locker that ignores Config.Notice.
 func (a access) WithoutNotice() *Locker {
 	derived := *a.l
 	derived.notice = protocol.Notice(derived.ttl)
 	return &derived
 }
 
+// ForClaims returns the Locker for a job's claim, the lock that picks the host for a tick. It
+// allows a node timeout of TTL/2, not Config's TTL/4: a hold can be as short as 100 ms, and a claim
+// is never renewed, but only has to stay valid until the job's own lock is acquired.
 func (a access) ForClaims(hold time.Duration) *Locker {
 	derived := a.l.WithoutFencing()
 	derived.ttl = min(hold, a.l.cfg.MaxTTL)
@@ -79,6 +89,8 @@ func (a access) ForClaims(hold time.Duration) *Locker {
 	return derived
 }
 
+// Discard deletes key wherever it has token, without waiting for the replies.
 func (a access) Discard(key, token string) { a.l.discard(key, Token(token)) }
 
+// WasFreed reports whether a majority has lost the key of held, a *Lease, before it expired.
 func (a access) WasFreed(ctx context.Context, held any) bool { return a.l.wasFreed(ctx, held.(*Lease)) }

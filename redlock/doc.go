@@ -93,7 +93,7 @@ package redlock
 //	internal/protocol   safety decisions: votes, quarantine, fencing tokens, validity
 //	internal/lane       ordered, batched delivery of operations to one node
 //	internal/redisnode  the Redis implementation of a node
-//	internal/turn       the per-key queue of goroutines, and polling without Config.Fair
-//	internal/fair       waiting in the nodes' queues, with Config.Fair
+//	internal/turn       the local queue of goroutines for each key, and polling without Config.Fair
+//	internal/fair       waiting in the fair queues on the nodes, with Config.Fair
 //	internal/split      the resolution of split votes
 //	internal/rediserr   classification of error replies

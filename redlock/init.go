@@ -49,11 +49,12 @@ func InitUnused(ctx context.Context, nodes []Node, cfg Config) error {
 	return initMarkers(ctx, nodes, cfg, protocol.Rules.PlanInitUnused, delay)
 }
 
-// An initPlan decides which markers to write. See [protocol.Rules.PlanInit].
+// An initPlan returns the marker to write on each node, or why the node is barred from voting. See
+// [protocol.Rules.PlanInit].
 type initPlan func(r protocol.Rules, peers []Peer, found []node.Marker) (next []node.Marker, barred []error)
 
-// initMarkers reads the markers of all nodes, and writes those that plan returns. If
-// there are any, it waits for delay between the two steps.
+// initMarkers reads the marker keys of all nodes, and writes those that plan returns. If there are
+// any, it waits for delay before writing.
 func initMarkers(ctx context.Context, nodes []Node, cfg Config, plan initPlan, delay time.Duration) error {
 	if cfg.mode() == lockmode.RestartOnly {
 		cfg.Strict = true // the markers are for Strict clients

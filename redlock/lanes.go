@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// laneConfig returns the settings for the lane of n, which is node i. It also routes the
-// node's own reports to Trace.Node, in order with those of the lane.
+// laneConfig returns the settings for the lane (send queue and connection) of n, which is node i. It also
+// routes n's failures to follow a DNS change to Trace.Node, in order with the lane's events.
 func (c *core) laneConfig(i int, n Node, baseTimeout time.Duration) lane.Config {
 	cfg, name, hooks := c.cfg, n.String(), &pool{group: &c.group, limit: 1}
 	if r, ok := n.(optional.MoveReporter); ok {
@@ -50,9 +50,9 @@ func (c *core) laneConfig(i int, n Node, baseTimeout time.Duration) lane.Config 
 	return config
 }
 
-// recordFirstConnect records whether lane i's first connection attempt
-// succeeded. Later calls have no effect, because a ballot ignores repeated
-// votes.
+// recordFirstConnect records whether the first connection attempt to node i succeeded, and closes
+// c.ready once a quorum is reached or ruled out. Later calls for node i have no effect, because a
+// ballot ignores repeated votes.
 func (c *core) recordFirstConnect(i int, up bool) {
 	vote := quorum.Unsent
 	if up {

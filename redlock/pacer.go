@@ -8,15 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// A pacer decides when and how a process makes its next attempt on a key. It passes from
-// a call that gives up to the next, so that the process keeps its place. It affects only
-// waiting times and order, never safety.
+// A pacer decides when and how a waiting call makes its next attempt on a key. A call that gives up
+// passes it to the next in the local queue, so that the process keeps its position among the
+// waiting processes. It affects only waiting times and order, never safety.
 type pacer interface {
-	// pause returns when the attempt after failed is due.
+	// pause waits until the attempt that follows failed is due.
 	pause(ctx context.Context, failed result) error
-	// plan adapts the plan for that attempt.
+	// plan adds to the next attempt's plan the node to query first, or the fair queue entry.
 	plan(attemptPlan) attemptPlan
-	// stop gives up the place, whether or not the key has been acquired.
+	// stop leaves the fair queues, if any, whether or not the key has been acquired.
 	stop()
 }
 
@@ -26,8 +26,8 @@ func stopPacer(p pacer) {
 	}
 }
 
-// newPacer returns the pacer for a call whose first attempt on key has failed, or that
-// has yielded to other processes.
+// newPacer returns the pacer that times a waiting call's attempts on key. yielded means that the
+// call has first left the key free for other processes.
 func (l *Locker) newPacer(key string, yielded bool) pacer {
 	if l.cfg.Fair {
 		return &fairPacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
@@ -43,15 +43,17 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 // choose the backoff and the node to query first.
 type pollingPacer struct {
 	locker     *Locker
-	contenders turn.Contenders
+	contenders turn.Contenders // what failed attempts have shown about competing processes
 }
 
+// pause learns about competitors from failed, and sleeps for the resulting backoff.
 func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
 	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.BackoffStep), l.readDelay(failed.valueSize)))
 }
 
+// plan chooses the node, if any, that the next attempt queries before the others.
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
 	nodes := p.locker.nodes
 	canVote := func(i int) bool { return nodes.CannotVote(i, p.locker.clock.Now()) == nil }
@@ -74,20 +76,22 @@ func (l *Locker) readDelay(size int) time.Duration {
 	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
 }
 
-// A fairPacer is the pacer of Config.Fair. It keeps the process in the nodes' queues and
-// pauses until its turn.
+// A fairPacer is the pacer of Config.Fair. It keeps the process in the fair queues on the nodes,
+// and pauses until the key is reserved for it or the next attempt is otherwise due.
 type fairPacer struct {
 	locker  *Locker
-	waiter  *fair.Waiter
-	outages int // failures that were not contention
+	waiter  *fair.Waiter // the process's entry in the fair queues
+	outages int          // failed attempts that were not due to contention; sets the backoff
 }
 
+// pause returns at once if the next attempt must join the fair queues, and otherwise waits until
+// the process may be first in them. During an outage, it leaves them and backs off.
 func (p *fairPacer) pause(ctx context.Context, failed result) error {
 	l := p.locker
 	voters := l.contendingVoters(failed.err.Votes)
 	switch {
 	case voters == 0:
-		// A waiter that cannot get a majority would block everybody behind it.
+		// Leave the fair queues: a waiter that cannot get a majority blocks everybody behind it.
 		p.stop()
 		p.outages++
 		return l.sleep(ctx, l.cfg.Backoff(p.outages-1))

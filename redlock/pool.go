@@ -6,16 +6,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A pool starts functions in order on at most limit goroutines, which exit when
-// idle. Unlike with errgroup.SetLimit, submitting never blocks, so the watchdog
-// and the lanes can use it.
+// A pool starts functions in order on at most limit goroutines, which exit when idle. Unlike with
+// errgroup.SetLimit, submitting never blocks, so the watchdog and the lanes can use it.
 type pool struct {
 	group *errgroup.Group // owns the goroutines
-	limit int
+	limit int             // the maximum number of workers
 
 	mu      sync.Mutex // guards the fields below
-	queue   []func()
-	workers int
+	queue   []func()   // functions that wait for a worker
+	workers int        // running goroutines
 }
 
 func (p *pool) submit(f func()) {

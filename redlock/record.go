@@ -16,11 +16,12 @@ import (
 // the Locker's lifetime, errors and trace.
 type recordReading struct {
 	locker   *Locker
-	key      string // the job's
-	store    recordstore.Store
-	snapshot recordstore.Snapshot
+	key      string               // the job's key, without Config.KeyPrefix or the record's suffix
+	store    recordstore.Store    // reads and writes the record on the nodes
+	snapshot recordstore.Snapshot // each node's copy of the record, as ReadRecord found it
 }
 
+// ReadRecord reads each node's copy of a job's record, which is stored under key plus suffix.
 func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.Reading, error) {
 	l := a.l
 	r := &recordReading{locker: l, key: key}
@@ -31,10 +32,12 @@ func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.
 	})
 }
 
+// Copies returns each node's copy of the record, and the time of the reading.
 func (r *recordReading) Copies() (jobrecord.Copies, clock.Instant) {
 	return r.snapshot.Copies, r.snapshot.At
 }
 
+// Repair writes the latest copy of the record to the nodes that had none or an older one.
 func (r *recordReading) Repair(ctx context.Context) {
 	repairs := r.snapshot.Copies.Repairs()
 	if l := r.locker; slices.ContainsFunc(repairs, jobrecord.Record.Exists) && l.beginCall() {
@@ -43,6 +46,7 @@ func (r *recordReading) Repair(ctx context.Context) {
 	}
 }
 
+// Replace writes next as the record's new version, and fails unless a majority accepts it.
 func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) error {
 	next = r.snapshot.Copies.Next(next)
 	next.Name = r.locker.cfg.Name
@@ -51,9 +55,9 @@ func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) erro
 	})
 }
 
-// requireQuorum calls request, and returns an error unless a majority grants it. It also
-// fails if the call is interrupted, because a node that was not awaited may have the only copy.
-// For that reason, a wait limit ends the call only if no majority has replied.
+// requireQuorum calls request, and returns an error unless a majority grants it. It also fails if
+// the call is interrupted, because a node that was not awaited may have the only copy. If the limit
+// of WithMaxWait passes after a majority has replied, it repeats request without that limit.
 func (r *recordReading) requireQuorum(ctx context.Context, op string, request func(context.Context) []round.Result) error {
 	l := r.locker
 	begun := l.clock.Now()

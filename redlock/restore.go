@@ -25,18 +25,18 @@ import (
 type extension struct {
 	lease   *Lease
 	round   *round.Round
-	ttl     time.Duration
-	number  int            // see protocol.Placement
-	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
+	ttl     time.Duration  // the TTL that the round sets
+	number  int            // this round's number among the lease's extensions; see protocol.Placement
+	settled [maxNodes]bool // per node: no acquire or restore was outstanding when the round started
 
 	denied       atomic.Uint32 // a nodeset.Set: the nodes on which another token has prevented a restore
-	deniedSignal chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
+	deniedSignal chan struct{} // capacity 1; signaled when a node joins denied; nil unless the extension failed
 
 	// Lease.mu guards the fields below.
-	found    [maxNodes]protocol.KeyStatus
-	holders  [maxNodes]Token // what the node has instead of the lease's token
-	complete bool            // found includes all replies that came before the round finished
-	repeated bool            // the round has been repeated, or is itself a repeat
+	found    [maxNodes]protocol.KeyStatus // what each node's reply says about the key
+	holders  [maxNodes]Token              // what each node has instead of the lease's lock token
+	complete bool                         // found includes all replies that came before the round finished
+	repeated bool                         // the round has been repeated, or is itself a repeat
 }
 
 // startExtension sends an extension of the lease. A wait for its round lasts until
@@ -97,12 +97,12 @@ func (e *extension) classifyReply(i int, reply Reply) protocol.KeyStatus {
 	return protocol.Missing
 }
 
-// restoreKeys passes the findings so far to the lease's protocol.Placement, and sets
+// restoreKeys passes e.found, the replies so far, to the lease's protocol.Placement, and sets
 // e.complete, so that each later reply causes another call. If the lease has not ended and has
 // more validity left than its notice period, restoreKeys also
 //   - queues a restore on each node where the Placement allows one, followed by the lease's
 //     fencing token, if any, and
-//   - repeats the extension, at most once, if the findings are inconclusive.
+//   - repeats the extension, at most once, if the replies are inconclusive.
 //
 // If retryDenied is set, it clears e.denied, and retries the restores on those nodes where
 // the Placement allows it.
@@ -119,7 +119,8 @@ func (e *extension) restoreKeys(retryDenied bool) {
 	found := e.found[:votes.Voters()]
 	l.placement.Record(e.number, found)
 	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
-	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
+	// A restored key must last as long as the lease, or its expiry would look like a deletion.
+	ttl := max(e.ttl, l.validityLeft(now))
 	var retryNodes nodeset.Set
 	if retryDenied {
 		retryNodes = nodeset.Set(e.denied.Swap(0))
@@ -129,7 +130,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 		holder := e.holders[i]
 		if retryNodes.Has(i) {
 			allowed = allowed || l.placement.MayRetryRestore(e.number, i)
-			// Claim.Restore sends nothing if holder is another client's lock token,
+			// TokenTracker.Restore sends nothing if holder is another client's lock token,
 			// but that token may be gone by now.
 			holder = ""
 		}
@@ -162,7 +163,7 @@ func (e *extension) restoreKeys(retryDenied bool) {
 	}
 }
 
-// recordDenial records that node i has another client's token. It takes no mutex.
+// recordDenial records that another client's lock token prevents a restore on node i. It takes no mutex.
 func (e *extension) recordDenial(i int) {
 	e.denied.Or(1 << i)
 	wakeup.Signal(e.deniedSignal)
@@ -198,7 +199,7 @@ func (e *extension) repeatRestores(ctx context.Context, pause time.Duration) {
 	}
 }
 
-// repeat sends the extension again, only to survey the nodes. It does not wait for
+// repeat sends the extension again, only to learn which nodes have the key. It does not wait for
 // the replies, which do not affect the lease's validity.
 func (e *extension) repeat(now clock.Instant) {
 	next := e.lease.startExtension(now, e.ttl, 0, nil)

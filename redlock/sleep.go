@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// sleep waits for d. It returns an error if ctx is done or the Locker is closed
-// first.
+// sleep waits for d. It returns an error if ctx is done or the Locker is closed first.
 func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
 	if err := l.interruption(ctx); err != nil || d <= 0 {
 		return err
@@ -43,11 +42,12 @@ func (l *Locker) yield(ctx context.Context, d time.Duration) error {
 	return l.sleep(ctx, d)
 }
 
-// maxReleaseWait limits awaitPreviousRelease, because the release may be waiting for a hung node. By then it has been
-// sent, so the next acquire takes a round trip of its own.
+// maxReleaseWait limits awaitPreviousRelease, because the release may be waiting for a hung node.
+// By then the release has been sent, so the next acquire cannot share its batch.
 const maxReleaseWait = time.Millisecond
 
-// awaitPreviousRelease waits until released is closed, maxReleaseWait has passed or ctx is done.
+// awaitPreviousRelease waits for this process's last release of a key, so that other processes can
+// find the key free. It returns when released is closed, maxReleaseWait has passed or ctx is done.
 func (l *Locker) awaitPreviousRelease(ctx context.Context, released <-chan struct{}) {
 	timer := l.clock.NewTimer(maxReleaseWait)
 	defer timer.Stop()
@@ -58,8 +58,7 @@ func (l *Locker) awaitPreviousRelease(ctx context.Context, released <-chan struc
 	}
 }
 
-// awaitSignal waits for c to be closed. It returns an error if ctx is done or
-// the Locker is closed first.
+// awaitSignal waits for c to be closed. It returns an error if ctx is done or the Locker closes first.
 func (l *Locker) awaitSignal(ctx context.Context, c <-chan struct{}) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)

@@ -39,7 +39,8 @@ func (l *Locker) checkLatency(ctx context.Context, key string) result {
 	votes := l.exportVotes(cast)
 	if l.interruption(ctx) == nil && !isUnanswered(votes) {
 		l.nodes.RecordAnswered()
-		if outcome == quorum.Short || !l.nodes.AreTooSlow(l.nodeTimeout, l.nodeTimeout) { // an attempt describes an outage better
+		// If nodes are down rather than slow, proceed: the attempt's error names each cause.
+		if outcome == quorum.Short || !l.nodes.AreTooSlow(l.nodeTimeout, l.nodeTimeout) {
 			return result{}
 		}
 	}

@@ -218,8 +218,7 @@ func (t *Trace) quarantined(name string, q *QuarantineError, noQuorum bool) {
 	}
 }
 
-// traceAcquired calls Trace.Acquired. If the hook panics, the caller never gets
-// the lease, so it is released.
+// traceAcquired calls Trace.Acquired. If the hook panics, it releases the lease, which no caller gets.
 func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.Instant) {
 	returned := false
 	defer func() {
@@ -231,8 +230,8 @@ func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.In
 	returned = true
 }
 
-// traceRelease calls Trace.Released. If the lease expired during Close, it
-// calls Trace.Lost first, because the watchdog no longer tracks such a lease.
+// traceRelease calls Trace.Released. If the lease expired during Close, it calls Trace.Lost first,
+// because the watchdog no longer tracks such a lease.
 func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
 	if left == 0 && l.endCause() == errExpiredInClose {
 		l.locker.trace.lost(l, start.Lower(l.acquiredAt), errExpiredInClose)

@@ -79,8 +79,8 @@ func longestValue(votes []round.Result) (n int) {
 	return n
 }
 
-// contendingVoters returns the nodes that could have granted a failed attempt. The set
-// is empty unless they are a majority and another client was in the way.
+// contendingVoters returns the nodes that could have granted a failed attempt but for other clients. The
+// set is empty, which means an outage, unless they are a majority and a node denied the attempt.
 func (l *Locker) contendingVoters(votes []Vote) (voters nodeset.Set) {
 	var denied bool
 	now := l.clock.Now()
@@ -100,7 +100,7 @@ func (l *Locker) contendingVoters(votes []Vote) (voters nodeset.Set) {
 // majority of the nodes could have granted it but for other clients.
 func (l *Locker) showsContention(votes []Vote) bool { return l.contendingVoters(votes) != 0 }
 
-// pollReplies returns the votes of a failed attempt as package turn needs them.
+// pollReplies converts a failed attempt's votes for turn.Contenders, which times the next attempt.
 func pollReplies(votes []Vote) []turn.Reply {
 	replies := make([]turn.Reply, len(votes))
 	for i, v := range votes {
@@ -146,7 +146,8 @@ func mostCommonHolder(votes []Vote) (holder string) {
 	return holder
 }
 
-// splitVotes returns e's votes as package split needs them, or nil if e is nil.
+// splitVotes converts e's votes for package split, which resolves split votes. It returns nil if e
+// is nil.
 func splitVotes(e *AttemptError) split.Observations {
 	if e == nil {
 		return nil

@@ -9,8 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// waitForKey waits in the Locker's queue for key, and then retries until it
-// acquires the key or ctx is done.
+// waitForKey waits in the local queue for key, and then retries until it acquires the key or ctx is done.
 //
 // Without Config.Fair, a process that keeps reacquiring a key pauses so that others can
 // get it: after serving its own queued goroutines if it has seen others compete, and
@@ -40,8 +39,8 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 	return l.takeTurn(ctx, key, t)
 }
 
-// failureFromQueue returns the failure that a [turn.Turn.LastFailure] stands for, or nil. It is
-// shared with other callers.
+// failureFromQueue converts latest, the last failure that the local queue has recorded for a key, to an
+// AttemptError or nil. The result is shared with other callers, so clone it before modifying it.
 func failureFromQueue(latest error) *AttemptError {
 	if latest == turn.ErrHeldLocally {
 		return &heldLocally
@@ -50,7 +49,8 @@ func failureFromQueue(latest error) *AttemptError {
 	return failure
 }
 
-// takeTurn makes attempts on key until one succeeds or ctx is done, and ends turn t.
+// takeTurn uses t, the caller's turn at the front of the local queue, to make attempts on key until
+// one succeeds or ctx is done. It then passes the turn on.
 func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	r := retrier{locker: l, previous: failureFromQueue(t.LastFailure)}
 	pacer, _ := t.Wait.(pacer)
@@ -90,7 +90,8 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 			pacer = l.newPacer(key, false)
 		}
 		if failed.lateGrantTime > 0 {
-			// The attempt kept the key from everybody, and the next may do so too.
+			// A majority granted too late, which blocked other clients for nothing. Leave the fair
+			// queues, and back off if it happens again.
 			pacer.stop()
 			slowAttempts++
 			if slowAttempts > 1 {
@@ -113,8 +114,8 @@ func (l *Locker) planAttempt(p pacer) attemptPlan {
 	return plan
 }
 
-// passTurn ends the caller's turn for key. won is its lease, and p its pacer; either may
-// be nil. wasted means that it had no time to finish an attempt.
+// passTurn ends the caller's turn at the front of key's local queue. won is its lease, and p its
+// pacer; either may be nil. wasted means that it had no time to finish an attempt.
 func (l *Locker) passTurn(key string, won *Lease, p pacer, wasted bool) {
 	switch {
 	case won == nil:

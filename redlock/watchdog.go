@@ -19,8 +19,8 @@ import (
 // ends at most one tick late.
 type watchdog struct {
 	clock clock.Clock
-	epoch clock.Instant
-	wake  chan struct{} // capacity 1
+	epoch clock.Instant // the origin of all deadlines; the time of creation
+	wake  chan struct{} // makes run check the deadlines at once; capacity 1
 
 	mu sync.Mutex // guards the fields below and each Lease.watched
 	watchlist
@@ -28,11 +28,11 @@ type watchdog struct {
 	next    time.Duration // next scheduled wakeup, relative to epoch; zero if none
 	recent  time.Duration // checkInterval of the last lease watched since the latest wakeup, or zero
 	planned clock.Instant // when all deadlines were last computed
-	stale   bool          // a clock has jumped since then
+	stale   bool          // a clock has jumped since planned, so all deadlines must be recomputed
 }
 
 const (
-	maxTick = 100 * time.Millisecond
+	maxTick = 100 * time.Millisecond // the longest sleep between two checks for a clock jump
 
 	// minJump is the smallest difference between clocks that counts as a jump. They
 	// are not read at the same moment, so they always differ a little.
@@ -41,9 +41,9 @@ const (
 
 // watched is the watchdog's state for one lease.
 type watched struct {
-	index    int // heap index plus one; zero if the lease is not watched
-	start    clock.Instant
-	validity time.Duration // time from start to the lease's end
+	index    int           // heap index plus one; zero if the lease is not watched
+	start    clock.Instant // a copy of Lease.start, from which validity and renew count
+	validity time.Duration // time from start to the lease's end, which is Config.Notice before expiry
 	renew    time.Duration // time from start to the next renewal; zero if none
 	due      time.Duration // next deadline, relative to watchdog.epoch
 	lost     bool          // the lease is lost, and due is when to delete its keys
@@ -54,8 +54,7 @@ func newWatchdog(c clock.Clock) *watchdog {
 	return &watchdog{clock: c, epoch: now, planned: now, wake: make(chan struct{}, 1)}
 }
 
-// watch starts tracking l, or reschedules it after its expiry or renewal state
-// has changed.
+// watch starts tracking l, or reschedules it after its expiry or renewal state has changed.
 func (wd *watchdog) watch(l *Lease, now clock.Instant) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -113,10 +112,9 @@ func (wd *watchdog) schedule(l *Lease, now clock.Instant) {
 	w.due = now.Lower(wd.epoch) + left - now.Upper(w.start)
 }
 
-// undoLater schedules the deletion of a lost lease's keys. The holder may rely
-// on an earlier result of Remaining instead of on Context, so the deletion
-// waits until the latest expiry ever reported has passed, even on the slowest
-// clock. The lease stays watched until then, so that Close finds it.
+// undoLater schedules the deletion of a lost lease's keys. The holder may rely on an earlier result of
+// Remaining instead of on Context, so the deletion waits until the latest expiry ever reported has
+// passed, even on the slowest clock. The lease stays watched until then, so that Close finds it.
 func (wd *watchdog) undoLater(l *Lease, now clock.Instant) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -138,8 +136,7 @@ func (wd *watchdog) remove(l *Lease) {
 	wd.delete(l)
 }
 
-// isWatching reports whether a watched lease has token. The lease may be lost
-// and awaiting cleanup.
+// isWatching reports whether a watched lease has token, even a lost one whose keys await deletion.
 func (wd *watchdog) isWatching(token Token) bool {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -155,8 +152,7 @@ func (wd *watchdog) leases() []*Lease {
 
 func (wd *watchdog) wakeUp() { wakeup.Signal(wd.wake) }
 
-// run handles leases as they become due, until stop is closed. Close waits for
-// it.
+// run handles leases as they become due, until stop is closed. Close waits for it.
 func (wd *watchdog) run(stop <-chan struct{}) {
 	timer := wd.clock.NewTimer(maxTick)
 	defer timer.Stop()
@@ -243,9 +239,9 @@ func (l *Lease) handleDue(now clock.Instant) {
 // A watchlist holds a watchdog's leases, ordered by when they are due. It keeps
 // counts so that the watchdog need not scan them. watchdog.mu guards it.
 type watchlist struct {
-	due dueHeap
+	due dueHeap // all watched leases, with the earliest deadline first
 
-	// short counts the leases that need a tick below maxTick, by tick in milliseconds.
+	// short[ms] counts the leases whose checkInterval is ms milliseconds and below maxTick.
 	short [maxTick / time.Millisecond]int
 	// tokens counts the leases by token. It is nil until hasToken is called, because
 	// most Lockers never need it.
@@ -266,9 +262,10 @@ func (w *watchlist) delete(l *Lease) {
 	}
 }
 
-// reorder moves l to its place after its deadline has changed.
+// reorder restores the heap order after l's deadline has changed.
 func (w *watchlist) reorder(l *Lease) { heap.Fix(&w.due, l.watched.index-1) }
 
+// count adds delta, 1 or -1, to l's counts in w.short and w.tokens.
 func (w *watchlist) count(l *Lease, delta int) {
 	if tick := l.checkInterval(); tick < maxTick {
 		w.short[tick/time.Millisecond] += delta
@@ -309,8 +306,7 @@ func (w *watchlist) takeDue(at time.Duration) (due []*Lease) {
 	}
 }
 
-// tick returns the shortest checkInterval of the leases, rounded down to
-// milliseconds.
+// tick returns the shortest checkInterval of the leases, rounded down to milliseconds.
 func (w *watchlist) tick() time.Duration {
 	for ms, n := range &w.short {
 		if n > 0 {
