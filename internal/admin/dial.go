@@ -5,7 +5,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// ParseNodes is like [redlock.ParseNodes], but the nodes with TLS use certs.
+// ParseNodes returns the nodes that urls name, without connecting. Those with TLS use certs.
 func ParseNodes(urls []string, certs redisaddr.Certificates) ([]redlock.Node, error) {
 	nodes, err := redlock.ParseNodes(urls...)
 	if err != nil {
@@ -19,7 +19,7 @@ func ParseNodes(urls []string, certs redisaddr.Certificates) ([]redlock.Node, er
 	return nodes, nil
 }
 
-// Dial is like [redlock.Dial], but the nodes with TLS use certs.
+// Dial returns a Locker for the nodes that urls name. Those with TLS use certs.
 func Dial(urls []string, certs redisaddr.Certificates, cfg redlock.Config) (*redlock.Locker, error) {
 	nodes, err := ParseNodes(urls, certs)
 	if err != nil {

@@ -36,7 +36,7 @@ type doctorSettings struct {
 // stable; new fields may be added.
 type diagnosis struct {
 	Checked  time.Time      `json:"checked"`  // when the audit ended
-	Software any            `json:"software"` // from Doctor.Version
+	Software any            `json:"software"` // the program's version details, from Doctor.Version
 	Settings reportSettings `json:"settings"` // the flags that the audit used
 	redlock.Report
 

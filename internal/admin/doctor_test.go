@@ -153,8 +153,7 @@ func TestFormatUptimeUsesTwoUnits(t *testing.T) {
 	}
 }
 
-// Correctly configured servers pass the audit, and their passwords never appear
-// in the output.
+// Correctly configured servers pass the audit, and their passwords never appear in the output.
 func TestDoctorOnRealServers(t *testing.T) {
 	redisproc.Require(t)
 	const password = "hunter2 and: more/@"

@@ -19,6 +19,7 @@ func (k storedKey) roster(header string) (roster.Roster, bool) {
 	return roster.Parse(header, k.value, k.ttl.Milliseconds())
 }
 
+// isRoster reports whether k's value is a roster of the kind that header names: readers or waiters.
 func (k storedKey) isRoster(header string) bool {
 	_, ok := k.roster(header)
 	return ok

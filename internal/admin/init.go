@@ -37,18 +37,18 @@ type initResult struct {
 	Voters        int            `json:"voters"`                // number of nodes that vote now
 	Quorum        int            `json:"quorum"`                // number of votes that a lock needs
 	QuorumMayVote bool           `json:"quorum_may_vote"`       // Voters reaches Quorum
-	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // see secondsUntilQuorum
+	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // seconds until a quorum votes; 0 if now or unknown
 	Warnings      []string       `json:"warnings,omitempty"`    // risks of -unused; empty without that flag
 }
 
 // An initNode is the state of a node after the init command.
 type initNode struct {
-	Node            string                  `json:"node"`                    // the node's name
-	Marker          string                  `json:"marker"`                  // "written", "kept" or "outdated"
-	Votes           bool                    `json:"votes"`                   // it counts toward the quorum now
-	QuarantinedS    float64                 `json:"quarantined_s,omitempty"` // seconds until it votes, if known
-	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"`
-	WhyNot          string                  `json:"why_not,omitempty"` // why Votes is false
+	Node            string                  `json:"node"`                       // the node's name
+	Marker          string                  `json:"marker"`                     // "written", "kept" or "outdated"
+	Votes           bool                    `json:"votes"`                      // it counts toward the quorum now
+	QuarantinedS    float64                 `json:"quarantined_s,omitempty"`    // seconds until it votes, if known
+	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"` // kind of event, such as "restart"
+	WhyNot          string                  `json:"why_not,omitempty"`          // why the node does not vote
 }
 
 const (

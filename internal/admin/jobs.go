@@ -14,16 +14,18 @@ import (
 type foundJob struct {
 	Key       string       `json:"key"`                    // the job's key, with its prefix
 	QuotedKey string       `json:"quoted_key"`             // Key, quoted for a shell
-	Start     *foundRecord `json:"last_start,omitempty"`   // nil if no node has this record
-	Success   *foundRecord `json:"last_success,omitempty"` // nil if no node has this record
+	Start     *foundRecord `json:"last_start,omitempty"`   // the job's latest start; nil if no node records one
+	Success   *foundRecord `json:"last_success,omitempty"` // the job's latest successful run; nil if none is recorded
 }
 
 // A foundRecord is the latest start or success of a job.
 type foundRecord struct {
-	AgeMS  float64 `json:"age_ms"`         // time since the start or success
-	HoldMS float64 `json:"hold_ms"`        // the job's hold time or period
-	Name   string  `json:"name,omitempty"` // the writer's Config.Name
-	Votes  int     `json:"votes"`          // number of nodes that store it
+	AgeMS float64 `json:"age_ms"` // time since the start or success
+	// HoldMS is how long further runs are skipped: the hold that was passed to jobs.Once, counted
+	// from the start, or the period that was passed to jobs.Ensure, counted from the success.
+	HoldMS float64 `json:"hold_ms"`
+	Name   string  `json:"name,omitempty"` // Config.Name (usually the host) of the client that ran the job
+	Votes  int     `json:"votes"`          // number of nodes that store this record
 
 	copies jobrecord.Copies // the record on each node, by index; some may be older or missing
 }

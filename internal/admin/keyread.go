@@ -60,8 +60,9 @@ func (r *keyReader) read(ctx context.Context, stored []string) error {
 	return cmp.Or(first, err)
 }
 
-// readWhole is like read, but reads whole values with GET. rejected holds the keys on which GETRANGE
-// has failed. If GET can read one of them, the cause was the command, so it sets r.lacksGetRange.
+// readWhole reads the named keys in full with GET, calls r.visit for each that exists, and returns
+// the first error. rejected holds the keys on which GETRANGE has failed. If GET can read one of
+// them, the cause was the command, so it sets r.lacksGetRange.
 func (r *keyReader) readWhole(ctx context.Context, stored []string, rejected map[string]bool) (first error) {
 	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd { return p.Get(ctx, name) })
 	if err != nil {

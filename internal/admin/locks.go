@@ -16,8 +16,8 @@ type lockList struct {
 	Asked  time.Time     `json:"asked"`          // when the search began
 	Nodes  []queriedNode `json:"nodes"`          // all nodes, each with its error if reading it failed
 	Quorum int           `json:"quorum"`         // number of votes that a lock needs
-	Locks  []foundLock   `json:"locks"`          // sorted by key, then by most votes
-	Jobs   []foundJob    `json:"jobs,omitempty"` // sorted by key
+	Locks  []foundLock   `json:"locks"`          // the locks found, sorted by key, then by most votes
+	Jobs   []foundJob    `json:"jobs,omitempty"` // the jobs that have records, sorted by key
 
 	OtherKeys int      `json:"other_keys,omitempty"`   // unrecognized keys omitted from Locks, on the node with the most
 	Similar   []string `json:"similar_keys,omitempty"` // quoted keys to suggest; set only if nothing matched
@@ -29,25 +29,25 @@ type lockList struct {
 // A queriedNode is the outcome of reading keys from one node.
 type queriedNode struct {
 	Node  string `json:"node"`            // the node's name, without a password
-	Error string `json:"error,omitempty"` // why it could not be read completely
+	Error string `json:"error,omitempty"` // why the node could not be read completely, or ""
 }
 
 // A foundLock is one entry of a lockList. It combines the copies of a key that have the same value,
 // or all its copies that list readers. A key that has only waiters gets an entry without copies.
 type foundLock struct {
-	Key    string `json:"key"`            // with its prefix, but without a shard's tag
+	Key    string `json:"key"`            // the lock's key, with its prefix but without a shard's tag
 	Holder string `json:"holder"`         // the lock token's digest; empty for readers
 	Name   string `json:"name,omitempty"` // the holder's Config.Name
 	tally
 
 	QuotedKey string `json:"quoted_key"`         // Key, quoted for a shell; preserves invalid UTF-8 in JSON
 	Foreign   bool   `json:"foreign,omitempty"`  // not written by quorumlock
-	Reserved  bool   `json:"reserved,omitempty"` // not Held, but kept for the first waiter
+	Reserved  bool   `json:"reserved,omitempty"` // the lock is free, but kept for its first waiter
 
 	Readers []foundReader `json:"readers,omitempty"` // the shared leases, sorted by name
-	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
+	Waiters []foundWaiter `json:"waiters,omitempty"` // the lock's queue, in order; only in the first entry for Key
 
-	kind      keyKind               // of the copies; keyQueue if the key has only waiters
+	kind      keyKind               // what the key stores, such as a lease; keyQueue if it has only waiters
 	prefixLen int                   // length of the holder's key prefix; known only on shards
 	token     string                // the lock token; set for keyLease and keyForeign
 	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
@@ -58,7 +58,7 @@ type foundLock struct {
 type tally struct {
 	LeftMS    float64 `json:"left_ms"`             // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
 	Votes     int     `json:"votes"`               // number of nodes that store this value
-	Held      bool    `json:"held"`                // Votes reaches the quorum
+	Held      bool    `json:"held"`                // a quorum of nodes stores this value
 	Uncertain bool    `json:"uncertain,omitempty"` // not Held, but would be if the unreadable nodes stored this value
 }
 
@@ -93,8 +93,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 	}), nil
 }
 
-// findMatches reads the keys that -match selects. If there are none, it suggests similar
-// keys.
+// findMatches reads the keys that -match selects. If there are none, it suggests similar keys.
 func (s lockSettings) findMatches(ctx context.Context) lockList {
 	prefix := s.prefix.Text
 	read := func(glob string) lockList {

@@ -14,8 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
-// lockScanTimeout limits init's search for locks, which may have to pass millions of
-// other keys.
+// lockScanTimeout limits init's search for locks, which may have to pass millions of other keys.
 const lockScanTimeout = 5 * time.Second
 
 // A seenLock is one node's copy of a lock.
@@ -76,6 +75,7 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 	return nil, failures
 }
 
+// hasReaders reports whether k's value is a roster that lists at least one shared lease.
 func (k storedKey) hasReaders() bool {
 	r, _ := k.roster(roster.ReadersHeader)
 	return len(r.Entries) > 0

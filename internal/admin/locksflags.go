@@ -19,7 +19,7 @@ type lockSettings struct {
 	key    string      // the argument of free: the lock or job to release
 	yes    bool        // free -yes: do not ask for confirmation
 
-	warnings cli.Warnings // about the arguments
+	warnings cli.Warnings // about suspicious command-line arguments, to be printed
 }
 
 // parseLocks parses the arguments of the locks command.

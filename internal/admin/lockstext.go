@@ -128,6 +128,7 @@ func (f foundLock) holderText() string {
 	return describeHolder(f.Name, f.Holder)
 }
 
+// describeHolder formats a holder as "name (digest of its lock token)", or as the digest alone.
 func describeHolder(name, digest string) string {
 	if name == "" {
 		return digest
@@ -135,7 +136,7 @@ func describeHolder(name, digest string) string {
 	return fmt.Sprintf("%s (%s)", cli.Printable(name), digest)
 }
 
-// remark returns the text that follows the number of votes, or "" if the value has a quorum.
+// remark returns ", may be held" or ", no majority" to follow a vote count, or "" for a quorum.
 func (t tally) remark() string {
 	switch {
 	case t.Uncertain:
@@ -146,6 +147,7 @@ func (t tally) remark() string {
 	return ""
 }
 
+// ttlText formats the time until the value expires, or returns "no TTL" if it never does.
 func (t tally) ttlText() string {
 	if t.LeftMS < 0 {
 		return "no TTL"

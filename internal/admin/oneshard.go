@@ -16,7 +16,7 @@ import (
 
 // A clusterView is the size of a node's Cluster, as that node reports it.
 type clusterView struct {
-	shards, members int  // numbers of masters with slots, and of all servers; 0 if unknown
+	shards, members int  // shards counts masters with slots, members all servers; 0 if unknown
 	plain           bool // the node's URL names a single server, not a Cluster
 }
 
@@ -76,7 +76,7 @@ type clusterObserver interface {
 type ShardWatch struct {
 	mu      sync.Mutex // guards the fields below
 	warning string     // about the first node found on a Cluster of one shard
-	taken   bool       // TakeWarning has returned warning
+	taken   bool       // TakeWarning has already returned the warning, which it does only once
 }
 
 // WatchShards returns a watch on nodes, which must be unused and come from [ParseNodes]

@@ -15,7 +15,7 @@ import (
 
 // directNodes holds the nodes of a command that reads or deletes keys without a Locker.
 type directNodes struct {
-	all       []cli.Node     // in the order of a Locker
+	all       []cli.Node     // every node, at the index that a Locker would give it
 	prefix    string         // the key prefix, from -prefix or the environment
 	connector *cli.Connector // finds each node's masters
 }
@@ -65,8 +65,8 @@ func (s server) removeTag(stored string) (key string, ok bool) {
 	return s.shard.RemoveTag(stored)
 }
 
-// scan is like SCAN, but applies pattern to the keys without their tags. It returns
-// stored names.
+// scan runs one SCAN from cursor. It returns the stored names of the keys that match pattern once a
+// shard's tag is removed, and the next cursor.
 func (s server) scan(ctx context.Context, cursor uint64, pattern string) (stored []string, next uint64, err error) {
 	const count = 1000
 	if !s.shard.IsShard() {

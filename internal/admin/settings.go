@@ -17,7 +17,7 @@ const minTTL = 20 * time.Millisecond
 type clientSettings struct {
 	redlock.Config
 	prefixFromEnv bool         // KeyPrefix came from cli.PrefixEnv
-	warnings      cli.Warnings // about the arguments
+	warnings      cli.Warnings // about suspicious command-line arguments, to be printed
 }
 
 // prefix returns KeyPrefix and its origin.
@@ -25,7 +25,7 @@ func (s clientSettings) prefix() cli.Prefix {
 	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
 }
 
-// mode returns the mode that the flags select.
+// mode returns the safety mode that -strict and -best-effort select: one of those two, or neither.
 func (s clientSettings) mode() lockmode.Mode { return lockmode.Of(s.Strict, s.BestEffort) }
 
 // leaseTTL returns the value for Config.TTL: -ttl, or by default MaxTTL. With -strict or
@@ -48,17 +48,17 @@ func (s clientSettings) config() redlock.Config {
 // reportSettings records in a JSON report which flags were used.
 type reportSettings struct {
 	Nodes         string  `json:"nodes"`                     // their kind: embedded, spawn or remote
-	MaxTTLMS      float64 `json:"max_ttl_ms"`                // -max-ttl
-	TTLMS         float64 `json:"ttl_ms,omitempty"`          // the effective -ttl; doctor only
-	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // -node-timeout; omitted for the library's default
-	Prefix        string  `json:"prefix,omitempty"`          // Config.KeyPrefix
-	Fenced        bool    `json:"fenced"`                    // Config.Fenced
-	Durable       bool    `json:"durable"`                   // Config.DurableNodes
-	Strict        bool    `json:"strict"`                    // Config.Strict
-	Fair          bool    `json:"fair,omitempty"`            // Config.Fair; doctor only
+	MaxTTLMS      float64 `json:"max_ttl_ms"`                // -max-ttl: the longest TTL that any client uses
+	TTLMS         float64 `json:"ttl_ms,omitempty"`          // TTL of the clients' leases, from -ttl; doctor only
+	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // limits the wait for replies; 0 for the default
+	Prefix        string  `json:"prefix,omitempty"`          // the clients' key prefix
+	Fenced        bool    `json:"fenced"`                    // leases carry fencing tokens
+	Durable       bool    `json:"durable"`                   // nodes fsync every write, so restarts need no quarantine
+	Strict        bool    `json:"strict"`                    // -strict: marker keys detect a node's data loss
+	Fair          bool    `json:"fair,omitempty"`            // waiters queue on the nodes; doctor only
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // Config.AllowUnidentified
-	BestEffort        bool `json:"best_effort,omitempty"`        // Config.BestEffort
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // nodes may vote that hide identity or eviction policy
+	BestEffort        bool `json:"best_effort,omitempty"`        // a second holder is accepted if a node loses a lock
 
 	prefixFromEnv bool // Prefix came from cli.PrefixEnv
 }
