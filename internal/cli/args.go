@@ -29,8 +29,8 @@ type Args struct {
 	Given      map[string]bool // the names of the flags that were given
 	AfterEmpty map[string]bool // true for each flag that last appeared after an empty argument
 	Stray      string          // the positional argument after an empty one, at which parsing stopped
-	Dropped    bool            // arguments were ignored, from Stray on or after "--"
-	Warnings   Warnings        // for the caller to print
+	Dropped    bool            // some arguments were ignored: after "--", or from a stray positional one on
+	Warnings   Warnings        // about suspicious arguments, for the caller to print
 
 	values map[string][]string // the distinct values of each flag, in order
 }
@@ -76,7 +76,8 @@ func (a *Args) checkSeparateValue(fs *flag.FlagSet, name, value string) {
 		"check for an empty variable or, if that is intended, write -%[1]s=%[2]s", name, value))
 }
 
-// checkRepeats adds a warning for each flag that has a Usage and got several values; see [CommaList].
+// checkRepeats warns of each flag that got several values, of which only the last applies. A flag
+// opts in by having a Usage, which the warning quotes as advice; see [CommaList].
 func (a *Args) checkRepeats(fs *flag.FlagSet) {
 	fs.Visit(func(f *flag.Flag) {
 		values := slices.DeleteFunc(a.values[f.Name], func(v string) bool { return v == "" })

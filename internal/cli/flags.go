@@ -29,13 +29,15 @@ func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, false)
 }
 
-// ParseFlagsLoosely is like [ParseFlags], but the arguments that it ignores may contain flags. It is
-// for commands that only show information.
+// ParseFlagsLoosely parses args into fs for a command that only shows information. If a positional
+// argument follows an empty one, it warns and ignores the rest. Unlike [ParseFlags], it does so
+// even if the rest contains a flag.
 func ParseFlagsLoosely(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, true)
 }
 
-// parseFlags implements [ParseFlags] or, with mayIgnoreFlags, [ParseFlagsLoosely].
+// parseFlags parses args into fs, and skips empty ones. If a positional argument follows an empty
+// one, it warns and ignores the rest. Unless mayIgnoreFlags is set, a flag there is an error.
 func parseFlags(fs *flag.FlagSet, args []string, mayIgnoreFlags bool) (Args, error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
 	a := newArgs()

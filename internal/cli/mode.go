@@ -13,7 +13,7 @@ import (
 // accept them too, so that a script can pass the same one to every command.
 type ModeFlags struct{ Strict, BestEffort bool }
 
-// DefineModeFlags defines the [ModeFlags].
+// DefineModeFlags defines -strict and -best-effort in fs, and returns where their values go.
 func DefineModeFlags(fs *flag.FlagSet) *ModeFlags {
 	m := new(ModeFlags)
 	fs.BoolVar(&m.Strict, "strict", false, "")
@@ -21,7 +21,7 @@ func DefineModeFlags(fs *flag.FlagSet) *ModeFlags {
 	return m
 }
 
-// Check returns an error if both flags are set.
+// Check returns an error if both -strict and -best-effort are set.
 func (m ModeFlags) Check() error {
 	if m.Strict && m.BestEffort {
 		return errors.New("flags -best-effort and -strict cannot be combined: keep -strict if a second holder would do harm, and -best-effort otherwise")
@@ -29,14 +29,14 @@ func (m ModeFlags) Check() error {
 	return nil
 }
 
-// ParseModeOnly checks the arguments of a command that has no flags other than the
-// [ModeFlags]. Its errors are those of [ParseFlagsLoosely] and [ModeFlags.Check].
+// ParseModeOnly checks the arguments of a command whose only flags are -strict and -best-effort. It
+// prints no warnings. Its errors are those of [ParseFlagsLoosely] and [ModeFlags.Check].
 func ParseModeOnly(args []string) error {
 	return ParseVersion(args, Console{Stderr: io.Discard})
 }
 
-// ParseVersion checks the arguments of the version command. It is like [ParseModeOnly], and
-// also prints warnings.
+// ParseVersion checks the arguments of the version command, which accepts only -strict or
+// -best-effort. It prints any warnings to c, and returns the same errors as [ParseModeOnly].
 func ParseVersion(args []string, c Console) error {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	mode := DefineModeFlags(fs)
@@ -45,8 +45,8 @@ func ParseVersion(args []string, c Console) error {
 	return cmp.Or(err, mode.Check())
 }
 
-// cutModeFlags checks the [ModeFlags] among args, and returns the other arguments that are
-// not empty.
+// cutModeFlags returns args without -strict, -best-effort and empty arguments. It returns an error
+// if those flags are malformed or both set.
 func cutModeFlags(args []string) (rest []string, err error) {
 	var flags []string
 	for _, arg := range args {

@@ -27,18 +27,17 @@ const MaxNodes = redisaddr.MaxNodes
 
 // NodeSet is the parsed value of the -nodes flag.
 type NodeSet struct {
-	Kind    string   // one of the Kind constants
+	Kind    string   // where the nodes run: "embedded", "spawn", "remote" or "compose"
 	Count   int      // number of nodes; a URL with shards=3 has three
-	URLs    []string // remote nodes only; may contain passwords
+	URLs    []string // addresses of the nodes, for KindRemote only; may contain passwords
 	Project string   // the Docker Compose project, for KindCompose
 	fromEnv bool     // the addresses came from NodesEnv
 
 	Certificates redisaddr.Certificates // for the URLs with TLS; set by TLSFlags.Load
 }
 
-// NodesEnv is the environment variable that -nodes env stands for. ParseRemoteNodes also
-// reads it if there is no -nodes flag. Unlike a flag, it is hidden from other users of the
-// machine.
+// NodesEnv is the environment variable that -nodes env stands for. ParseRemoteNodes also reads it
+// if there is no -nodes flag. Unlike a flag, it is hidden from other users of the machine.
 const NodesEnv = "REDLOCK_NODES"
 
 // envValue is the value of -nodes that stands for NodesEnv.
@@ -121,8 +120,8 @@ func readNodesEnv() (string, error) {
 
 // A Node has one vote. It is the server, Sentinel group or Cluster that a URL names, or one shard.
 type Node struct {
-	URL   string        // may contain a password
-	Shard keyname.Shard // zero unless the URL has shards=3
+	URL   string        // address of the server, Sentinel group or Cluster; may contain a password
+	Shard keyname.Shard // which of a Cluster's three slots it is; zero unless the URL has shards=3
 }
 
 // String returns the node's name for display.
@@ -142,8 +141,7 @@ func ListNodes(urls []string) (nodes []Node) {
 	return nodes
 }
 
-// mustParse returns the address of a URL from a NodeSet. It panics if the URL is
-// invalid.
+// mustParse returns the address of a URL from a NodeSet. It panics if the URL is invalid.
 func mustParse(nodeURL string) redisaddr.Address {
 	addrs, err := redisaddr.Parse(nodeURL)
 	if err != nil || len(addrs) != 1 {
@@ -167,8 +165,8 @@ func RedactURL(nodeURL string) string {
 	return u.Redacted()
 }
 
-// ParseRemoteNodes is like ParseNodes but accepts only addresses, and reads NodesEnv if values is
-// empty. It rejects duplicates, which would be counted twice toward the quorum.
+// ParseRemoteNodes parses the values of -nodes, or NodesEnv if there are none, as addresses of
+// existing servers. It rejects duplicates, which would be counted twice toward the quorum.
 func ParseRemoteNodes(values []string) (NodeSet, error) {
 	fromEnv := len(values) == 0
 	if list := os.Getenv(NodesEnv); fromEnv && strings.TrimSpace(list) != "" {

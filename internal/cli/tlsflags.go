@@ -16,10 +16,10 @@ import (
 
 // TLSFlags holds the flags -cacert, -cert and -key.
 type TLSFlags struct {
-	cacert, cert, key pemFlag // the CA certificates, the client's certificate, and its private key
+	cacert, cert, key pemFlag // PEM files: cacert has the CAs, cert the client's certificate, key its private key
 }
 
-// DefineTLSFlags defines the flags in fs.
+// DefineTLSFlags defines -cacert, -cert and -key in fs. Call [TLSFlags.Load] after parsing.
 func DefineTLSFlags(fs *flag.FlagSet) *TLSFlags {
 	f := new(TLSFlags)
 	f.cacert.define(fs, "cacert")
@@ -92,6 +92,7 @@ func (f *pemFlag) define(fs *flag.FlagSet, name string) {
 	})
 }
 
+// errorf formats an error that starts with the flag's name.
 func (f pemFlag) errorf(format string, args ...any) error {
 	return fmt.Errorf("flag -%s: %w", f.givenName, fmt.Errorf(format, args...))
 }
@@ -120,8 +121,8 @@ func (f pemFlag) read() (string, error) {
 	return strings.TrimPrefix(string(data), "\ufeff"), nil
 }
 
-// readCertificates is like read, but requires a valid certificate in the file. Like
-// package x509, it tolerates invalid ones beside it, which old bundles contain.
+// readCertificates returns the contents of the file, or an error if it has no valid certificate.
+// Like package x509, it tolerates invalid ones beside a valid one, which old bundles contain.
 func (f pemFlag) readCertificates() (string, error) {
 	text, err := f.read()
 	if err != nil {

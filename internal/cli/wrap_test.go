@@ -25,8 +25,7 @@ func TestWrapWriterLimitsLineWidth(t *testing.T) {
 	}
 }
 
-// Table rows must stay on one line for grep, and untrusted text must not
-// control the terminal.
+// Table rows must stay on one line for grep, and untrusted text must not control the terminal.
 func TestWrapWriterKeepsRowsAndReplacesControlCharacters(t *testing.T) {
 	var b strings.Builder
 	row := strings.Repeat("k", 90) + "  orders-1  3 of 3\n"

@@ -47,8 +47,7 @@ func (p Program) Check(t *testing.T, status int, want string, args ...string) st
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 
-// Golden compares got with the named file in testdata. With -update, it rewrites the
-// file first.
+// Golden compares got with the named file in testdata. With -update, it rewrites the file first.
 func Golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
@@ -82,8 +81,8 @@ func StartRedis(t *testing.T) (clients []*redis.Client, urls []string) {
 	return clients, urls
 }
 
-// RequireStrict is like [redisproc.Require], but also skips the test if the server is
-// too old for Config.Strict.
+// RequireStrict skips the test if the server executable is too old for Config.Strict. If there is
+// none, it skips or fails the test, as [redisproc.Require] does.
 func RequireStrict(t *testing.T) {
 	t.Helper()
 	redisproc.Require(t)

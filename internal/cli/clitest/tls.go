@@ -19,8 +19,8 @@ import (
 
 // A TLSNode is a real server, Sentinel group or Cluster that accepts only TLS, with a private CA.
 type TLSNode struct {
-	URL               string // has a query, so options can be appended with &
-	CACert, Cert, Key string // files for the flags of those names
+	URL               string // the node's address; has a query, so options can be appended with &
+	CACert, Cert, Key string // PEM files for -cacert (the CA), -cert and -key (the client's certificate and key)
 
 	config  *tls.Config         // for clients; trusts the private CA
 	members []*redisproc.Server // the servers that hold keys
