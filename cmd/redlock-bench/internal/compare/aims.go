@@ -27,7 +27,7 @@ type aim struct {
 
 	AgainstScene string  `json:"against_scene,omitempty"` // if set, Value is a ratio to Who's result in this scene
 	Largest      bool    `json:"largest,omitempty"`       // Value is the maximum over the repetitions, not the median
-	PlusCycles   float64 `json:"plus_cycles,omitempty"`   // number of measured uncontended cycles that Goal includes
+	PlusCycles   float64 `json:"plus_cycles,omitempty"`   // Goal grows by this many times an uncontended cycle's time
 }
 
 // aims returns the targets in pages/aims.json for which a value was measured. A target

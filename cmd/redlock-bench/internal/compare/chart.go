@@ -28,7 +28,7 @@ type chart struct {
 	Description string      // the chart's values, for screen readers
 	Columns     []chartText // one heading for each number of servers
 	Headings    []chartText // one heading for each group of bars
-	Bars        []chartBar  // of all columns
+	Bars        []chartBar  // the bars of all columns: one per library and worker count
 	Notes       []chartText // lines of text below the bars
 	Height      int         // of the image, in pixels
 }
@@ -36,16 +36,16 @@ type chart struct {
 // A chartText is a line of text in the column at X, with its baseline at Y.
 type chartText struct {
 	Text string
-	X, Y int
+	X, Y int // in pixels: X is the column's position, and Y the text's baseline
 }
 
-// A chartBar is a labeled bar.
+// A chartBar is one library's throughput in the SVG chart, as a labeled bar.
 type chartBar struct {
 	chartText
 	Value  string  // the formatted throughput
 	Own    bool    // whether the library is quorumlock
 	Mark   string  // "*" if a note lists problems of this result, or ""
-	Length float64 // in pixels
+	Length float64 // of the bar in pixels, proportional to the throughput
 }
 
 // svg writes the throughput of the uncontended mode as a self-contained SVG bar

@@ -51,8 +51,7 @@ func parseChart(t *testing.T, text []byte) (c parsedChart, rows []parsedGroup) {
 	return c, rows
 }
 
-// drawChart returns the chart of measurements that were taken on the given
-// number of servers.
+// drawChart returns the chart of measurements that were taken on the given number of servers.
 func drawChart(t *testing.T, server string, count int, taken measurements) (parsedChart, []parsedGroup) {
 	t.Helper()
 	s, err := parseCompare(nil)

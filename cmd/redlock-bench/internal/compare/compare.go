@@ -27,13 +27,13 @@ import (
 
 // compareSettings holds the parsed flags of the compare command.
 type compareSettings struct {
-	nodes   cli.NodeSet
+	nodes   cli.NodeSet    // -nodes: the servers to measure on; spawn:5 by default
 	length  time.Duration  // -d: the usual duration of a measurement
 	durable bool           // nodes lose no data in a restart
-	json    string         // a file name, "-" for stdout, "" for none
+	json    string         // file for the JSON report; "-" for stdout, "" for none
 	modes   []string       // the selected modes, in execution order
 	peers   []peer.Library // the selected libraries
-	named   bool           // peers were chosen with -with
+	named   bool           // the user chose the libraries with -with
 	workers []int          // worker counts for the uncontended and rtt scenarios
 	reps    int            // repetitions of each measurement
 	leases  []int          // lease counts; the "alive" and "idle" modes run one scenario for each
@@ -42,8 +42,8 @@ type compareSettings struct {
 	svg     string         // file for the SVG chart; "" for none
 	write   string         // existing Markdown file whose tables to replace; "" for none
 
-	allowUnidentified bool         // sets quorumlock's Config.AllowUnidentified
-	warnings          cli.Warnings // from parsing the flags
+	allowUnidentified bool         // quorumlock lets nodes vote that hide their identity or eviction policy
+	warnings          cli.Warnings // about suspicious command-line arguments, to be printed
 }
 
 // parseCompare parses and validates the arguments of the compare command.

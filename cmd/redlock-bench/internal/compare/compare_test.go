@@ -125,8 +125,7 @@ func TestComparisonInjectsFaultsAndLatency(t *testing.T) {
 			}
 			continue
 		}
-		// An acquire takes at least one round trip, including the added
-		// latency.
+		// An acquire takes at least one round trip, including the added latency.
 		if strings.Contains(m.Scene, "2ms") && all["acquire_p50_us"] < 1900 {
 			t.Errorf("%s: acquire latency is %+v, want a median of at least 1.9 ms", m.Scene, m.Figures.Acquire)
 		}

@@ -20,7 +20,7 @@ type contest struct {
 	compareSettings
 	progress io.Writer // receives progress messages
 
-	measure func(ctx context.Context, t task) (figures, error) // measureInChild, except in tests
+	measure func(ctx context.Context, t task) (figures, error) // runs one task; measureInChild, except in tests
 }
 
 // report checks the nodes, runs all measurements and summarizes them. If ctx is

@@ -13,16 +13,16 @@ import (
 type figures struct {
 	Seconds    float64 `json:"seconds"`               // length of the measured period
 	Cycles     int64   `json:"cycles"`                // successful cycles, or renewals in the alive mode
-	Rate       float64 `json:"cycles_per_s"`          // Cycles divided by Seconds
+	Rate       float64 `json:"cycles_per_s"`          // successful cycles (or renewals) per second
 	Failed     int64   `json:"failed"`                // calls that returned an error
-	FirstError string  `json:"first_error,omitempty"` // a sample error: the first of its kind
+	FirstError string  `json:"first_error,omitempty"` // message of one of the failed calls, as a sample
 	Cut        int     `json:"cut"`                   // calls still in flight 3 s after the workload stopped
 	Closing    string  `json:"closing,omitempty"`     // error from closing the lockers
 	Overlaps   int     `json:"overlaps"`              // times that two workers held the same key
 	Left       *int    `json:"left"`                  // keys left on the nodes after all releases; nil if a scan failed
 
 	Acquire *load.Latency `json:"acquire,omitempty"` // latency of the acquires of successful cycles
-	Release *load.Latency `json:"release,omitempty"` // latency of their releases
+	Release *load.Latency `json:"release,omitempty"` // latency of the releases of successful cycles
 	Cycle   *load.Latency `json:"cycle,omitempty"`   // latency of the whole cycles
 
 	Cost      part `json:"cost_per_cycle,omitempty"` // CPU time, allocations and traffic per cycle

@@ -25,7 +25,7 @@ const MeasureName = "measure"
 type task struct {
 	scenario
 	Who  string    // name of the library to measure
-	Site peer.Site // the nodes and settings with which to open it
+	Site peer.Site // the nodes and settings with which to open the library
 	PIDs []int     // server process IDs, if this program spawned the servers
 }
 

@@ -17,8 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// If the parent is killed, EOF on standard input is the child's only signal to
-// exit.
+// If the parent is killed, EOF on standard input is the child's only signal to exit.
 func TestMeasurementEndsWithItsParent(t *testing.T) {
 	on, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)
 	if err != nil {
@@ -50,8 +49,7 @@ func TestFairness(t *testing.T) {
 			t.Errorf("%v: %v, want %v", test.shares, got, test.want)
 		}
 	}
-	// Workers acquire the key in the order 0, 0, 1, 0. One acquire is still
-	// waiting after 8 s.
+	// Workers acquire the key in the order 0, 0, 1, 0. One acquire is still waiting after 8 s.
 	const s = time.Second
 	turn := func(called, acquired time.Duration) load.Cycle {
 		return load.Cycle{Called: called * s, Acquired: acquired * s, Released: acquired * s, Ended: acquired * s}

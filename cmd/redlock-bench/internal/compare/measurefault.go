@@ -75,7 +75,7 @@ func (t task) forEachTarget(do func(*process.Process) error) error {
 type interval struct {
 	Seconds float64       `json:"seconds"`           // length of the interval
 	Cycles  int64         `json:"cycles"`            // successful cycles that ended in the interval
-	Rate    float64       `json:"cycles_per_s"`      // Cycles divided by Seconds
+	Rate    float64       `json:"cycles_per_s"`      // successful cycles per second
 	Failed  int64         `json:"failed"`            // failed cycles
 	Acquire *load.Latency `json:"acquire,omitempty"` // latency of the acquires
 }

@@ -23,10 +23,10 @@ type meter struct {
 // A reading is a snapshot of cumulative resource usage. CPU times are in
 // seconds. Unavailable values are negative.
 type reading struct {
-	at            time.Duration // since the load began
-	own, others   float64       // CPU time of this process and of unrelated programs
+	at            time.Duration // when the reading was taken, as time since the load began
+	own, others   float64       // CPU time: own of this process, others of unrelated programs
 	spawned       float64       // CPU time of the servers that this program spawned
-	allocs, bytes uint64        // this process's heap allocations: their number and total size
+	allocs, bytes uint64        // this process's heap allocations: allocs is their number, bytes their total size
 	servers       []serverInfo  // each server's INFO counters
 }
 
@@ -42,7 +42,7 @@ func (m meter) begin(ctx context.Context, c *load.Pool) reading {
 	return r
 }
 
-// readLocal returns this machine's resource usage, without waiting for any server.
+// readLocal returns this machine's resource usage, timed by c. It does not wait for any server.
 func (m meter) readLocal(c *load.Pool) (r reading) {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)

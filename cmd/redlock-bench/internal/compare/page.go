@@ -22,28 +22,28 @@ var htmlPage = template.Must(template.ParseFS(pages, "pages/compare.html"))
 
 // A chapterPage is one section of the HTML report.
 type chapterPage struct {
-	Title  string
-	Tables []output.Table
-	Bars   []bars  // one bar chart per scenario, if the chapter has any
-	Curves []curve // throughput over time; only in the fault mode
+	Title  string         // the section's heading
+	Tables []output.Table // the section's result tables
+	Bars   []bars         // one bar chart per scenario, if the chapter has any
+	Curves []curve        // throughput over time; only in the fault mode
 }
 
 // bars is a bar chart that compares the libraries in one scenario.
 type bars struct {
-	Title string
-	Each  []bar // one bar per library
+	Title string // the caption: the scenario and the metric
+	Each  []bar  // one bar per library
 }
 
 // A bar is one library's result in a bar chart of the HTML report.
 type bar struct {
-	Lock, Value string  // the library's title and its formatted result
+	Lock, Value string  // Lock is the library's display name, and Value its formatted result
 	Percent     float64 // length relative to the longest bar
 }
 
 // A curve plots throughput over time in a 300×60 SVG view box.
 type curve struct {
-	Title, Points string  // the caption, and the "x,y" pairs of an SVG polyline
-	From, Width   float64 // horizontal extent of the shaded fault period
+	Title, Points string  // Title is the caption; Points has the "x,y" pairs of an SVG polyline
+	From, Width   float64 // the shaded fault period starts at x = From, and is Width units wide
 }
 
 // html writes the report as a self-contained HTML page.

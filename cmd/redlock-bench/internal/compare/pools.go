@@ -17,8 +17,8 @@ const (
 // A pool says which of two go-redis connection pools a measurement used. It is zero if there is
 // only one.
 type pool struct {
-	Pool     string `json:"pool,omitempty"`      // poolDefault or poolLarger
-	PoolSize int    `json:"pool_size,omitempty"` // of the larger pool, per client and node
+	Pool     string `json:"pool,omitempty"`      // go-redis's "default" pool, or a "larger" one that fits all calls
+	PoolSize int    `json:"pool_size,omitempty"` // connections in the larger pool, per client and node
 }
 
 // pools returns the pools with which to measure the named library in sc.

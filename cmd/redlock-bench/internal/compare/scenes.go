@@ -28,20 +28,20 @@ var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContende
 
 // A scenario is a workload that is run identically for each library.
 type scenario struct {
-	Name, Title, Mode string        // an ID for the JSON, a display name, and one of modes
-	Workers, Lockers  int           // Workers is the total for all lockers; 0 lockers means 1
+	Name, Title, Mode string        // Name is the ID in JSON, Title is for display, and Mode is the family
+	Workers, Lockers  int           // Workers goroutines in total share Lockers clients; 0 Lockers means 1
 	Beside            int           // additional workers that wait for one key held by another locker
 	Hold              time.Duration // how long each lease is held
-	WarmUp, Length    time.Duration // Length is the measured period, which follows WarmUp
+	WarmUp, Length    time.Duration // the load runs unmeasured for WarmUp, and is then measured for Length
 
-	Act           nodes.Fault   // fault to inject after Length
+	Act           nodes.Fault   // how to fault nodes after the measured period: kill or suspend; "" for no fault
 	Nodes         int           // number of nodes to fault or, in limit mode, to benchmark
-	Faulty, After time.Duration // duration of the fault, and of the load after the nodes resume
+	Faulty, After time.Duration // the fault lasts for Faulty; once nodes resume, the load runs for After
 
 	Stopped int // number of nodes that are suspended throughout the measured period
 
 	Leases int           // number of leases that one locker renews or holds idle
-	TTL    time.Duration // TTL of those leases
+	TTL    time.Duration // TTL of the leases in the alive and idle modes
 
 	subjects []string      // names of the libraries or tool to measure
 	rtt      time.Duration // latency added to each round trip

@@ -15,43 +15,43 @@ import (
 // stable; fields may be added.
 type comparison struct {
 	output.Heading
-	Took         float64            `json:"took_s"` // total duration in seconds
-	Server       string             `json:"server"` // such as "redis 7.0.15"
-	Settings     comparisonSettings `json:"settings"`
-	Libraries    []contestant       `json:"implementations"`
-	Scenes       []sceneResult      `json:"scenes"`       // one for each scenario that ran
-	Aims         []aim              `json:"aims"`         // performance targets and their measured values
-	Measurements measurements       `json:"measurements"` // raw data for Scenes and Aims
+	Took         float64            `json:"took_s"`          // total duration in seconds
+	Server       string             `json:"server"`          // the nodes' software, such as "redis 7.0.15"
+	Settings     comparisonSettings `json:"settings"`        // the flags with which it ran
+	Libraries    []contestant       `json:"implementations"` // the selected libraries and their versions
+	Scenes       []sceneResult      `json:"scenes"`          // one for each scenario that ran
+	Aims         []aim              `json:"aims"`            // performance targets and their measured values
+	Measurements measurements       `json:"measurements"`    // raw data for Scenes and Aims
 
 	Stopped    string       `json:"stopped,omitempty"`                 // the outage that ended the comparison early
-	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the worse of two pools
-	StrictCost []strictCost `json:"strict_cost,omitempty"`             // if quorumlock ran with and without Strict
+	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the slower connection pool
+	StrictCost []strictCost `json:"strict_cost,omitempty"`             // Strict's overhead, per scenario
 }
 
 // comparisonSettings holds the flag values recorded in the report.
 type comparisonSettings struct {
 	Nodes       string  `json:"nodes"`       // embedded, spawn or remote
 	Count       int     `json:"nodes_count"` // number of nodes
-	Repetitions int     `json:"repetitions"`
-	LengthS     float64 `json:"length_s"` // duration of each measurement, in seconds
-	Quick       bool    `json:"quick"`    // whether -quick was set
+	Repetitions int     `json:"repetitions"` // how many times each measurement is taken
+	LengthS     float64 `json:"length_s"`    // -d: the usual duration of a measurement, in seconds
+	Quick       bool    `json:"quick"`       // -quick: fewer and shorter measurements
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // quorumlock lets nodes vote that hide their identity
 }
 
 // A contestant is a benchmarked library and its version.
 type contestant struct {
 	peer.Library
-	Version string `json:"version"`
+	Version string `json:"version"` // of the library's Go module
 }
 
 // A measurement is the result of one run of one library in one scenario.
 type measurement struct {
-	Scene      string   `json:"scene"`      // name of the scenario
-	Who        string   `json:"who"`        // name of the library
-	Repetition int      `json:"repetition"` // starts at 1
-	Figures    *figures `json:"figures,omitempty"`
-	Error      string   `json:"error,omitempty"`      // set if Figures is nil
+	Scene      string   `json:"scene"`                // name of the scenario
+	Who        string   `json:"who"`                  // name of the library
+	Repetition int      `json:"repetition"`           // starts at 1
+	Figures    *figures `json:"figures,omitempty"`    // the results; nil if the run failed
+	Error      string   `json:"error,omitempty"`      // why the run failed; set if Figures is nil
 	NodesDown  []int    `json:"nodes_down,omitempty"` // servers, from 1, that were unavailable before or after the run
 	pool
 }
@@ -61,12 +61,12 @@ type measurements []measurement
 
 // A sceneResult holds a scenario's results, with one row per library.
 type sceneResult struct {
-	Name    string  `json:"name"` // the scenario's ID, such as "uncontended c=64"
-	Mode    string  `json:"mode"`
-	Title   string  `json:"title"`            // for display
-	Workers int     `json:"workers"`          // total for all lockers
+	Name    string  `json:"name"`             // the scenario's ID, such as "uncontended c=64"
+	Mode    string  `json:"mode"`             // the scenario's family, such as "uncontended"
+	Title   string  `json:"title"`            // the scenario's display name
+	Workers int     `json:"workers"`          // number of goroutines that lock, in all clients together
 	Lockers int     `json:"lockers"`          // number of clients
-	Leases  int     `json:"leases,omitempty"` // number held in the alive and idle modes
+	Leases  int     `json:"leases,omitempty"` // number of leases held in the alive and idle modes
 	RTTMS   float64 `json:"rtt_ms,omitempty"` // latency added to each round trip
 	Rows    []row   `json:"rows"`             // one per library
 }
@@ -74,15 +74,15 @@ type sceneResult struct {
 // A row summarizes all repetitions of one library in one scenario.
 type row struct {
 	Who       string             `json:"who"`                    // name of the library
-	Title     string             `json:"title"`                  // its display name
+	Title     string             `json:"title"`                  // the library's display name
 	Runs      int                `json:"runs"`                   // repetitions that returned figures
-	Figures   map[string]spread  `json:"figures"`                // keyed by metric name
-	VsRedsync map[string]float64 `json:"vs_redsync"`             // median over repetitions of the ratio to redsync
+	Figures   map[string]spread  `json:"figures"`                // each metric's median and range, by name
+	VsRedsync map[string]float64 `json:"vs_redsync"`             // by metric, the median ratio to redsync's result
 	Failed    int64              `json:"failed"`                 // total failed calls in all runs
-	Cut       int                `json:"cut"`                    // total calls still in flight after stopTimeout
+	Cut       int                `json:"cut"`                    // calls abandoned in flight as runs ended, in total
 	Hung      int                `json:"hung,omitempty"`         // runs that timed out or had no call return; not in Figures
 	Overlaps  int                `json:"overlaps"`               // total times that two workers held the same key
-	Left      *int               `json:"left"`                   // leftover keys, maximum over all runs
+	Left      *int               `json:"left"`                   // most lock keys that a run left on the nodes
 	Foreign   *float64           `json:"foreign_cores"`          // cores used by other programs, maximum over all runs
 	Errors    []string           `json:"first_errors,omitempty"` // first errors of each run, without duplicates
 	OfLimit   *float64           `json:"share_of_limit"`         // fraction of redis-benchmark's throughput; nil if unknown

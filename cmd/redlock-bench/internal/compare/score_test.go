@@ -16,8 +16,7 @@ func rated(scenario, who string, rep int, rate float64) measurement {
 	return measurement{Scene: scenario, Who: who, Repetition: rep, Figures: &figures{Seconds: 1, Rate: rate}}
 }
 
-// twoReps returns settings for two repetitions of the limit and uncontended
-// modes.
+// twoReps returns settings for two repetitions of the limit and uncontended modes.
 func twoReps(t *testing.T) compareSettings {
 	t.Helper()
 	s, err := parseCompare([]string{"-modes", "limit,uncontended", "-with", "quorumlock,redsync,redislock", "-c", "64", "-reps", "2"})
@@ -62,8 +61,7 @@ func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 	if single.Runs != 1 || !reflect.DeepEqual(single.Errors, []string{"gone"}) {
 		t.Errorf("%+v", single)
 	}
-	// Without redis-benchmark results, the table must not show a share of the
-	// limit.
+	// Without redis-benchmark results, the table must not show a share of the limit.
 	c := comparison{Scenes: s.score(all[3:])}
 	if text := c.Tables()[0].String(); !strings.Contains(text, "–") || strings.Contains(text, "%") {
 		t.Errorf("%s", text)

@@ -13,16 +13,16 @@ import (
 // A strictCost compares quorumlock-strict with quorumlock in one scenario.
 type strictCost struct {
 	Scene  string                 `json:"scene"`  // name of the scenario
-	Title  string                 `json:"title"`  // its display name
-	Ratios map[string]pairedRatio `json:"ratios"` // strict to default, keyed by the names in strictMetrics
+	Title  string                 `json:"title"`  // the scenario's display name
+	Ratios map[string]pairedRatio `json:"ratios"` // by metric, the result with Strict over that without
 }
 
 // A pairedRatio is the median of per-repetition ratios. Low and High bound its 95%
 // confidence interval, and are omitted if there are too few repetitions.
 type pairedRatio struct {
-	Median float64 `json:"median"`
+	Median float64 `json:"median"`         // median of the ratios, one from each repetition
 	Low    float64 `json:"low,omitempty"`  // lower bound of the 95% confidence interval; 0 if unknown
-	High   float64 `json:"high,omitempty"` // its upper bound; 0 if unknown
+	High   float64 `json:"high,omitempty"` // upper bound of the 95% confidence interval; 0 if unknown
 }
 
 // strictMetrics lists the compared metrics as {heading, name}.

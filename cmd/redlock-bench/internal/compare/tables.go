@@ -14,7 +14,7 @@ import (
 
 // A chapter defines the report section for one mode. Chapters are loaded from pages/tables.json.
 type chapter struct {
-	Mode, Title string
+	Mode, Title string        // Mode is the family of scenarios shown, and Title the section's heading
 	Tables      [][][2]string // for each table, its columns as {heading, name passed to row.cell}
 	Subtitles   []string      // one per table, or none
 	Notes       []string      // printed below the last table
