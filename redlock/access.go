@@ -19,12 +19,16 @@ func init() {
 // access gives package jobs a Locker's internals. [lockaccess.Access] documents its methods.
 type access struct{ l *Locker }
 
-func (a access) Now() clock.Instant          { return a.l.clock.Now() }
-func (a access) Drift() clock.Drift          { return a.l.cfg.Drift }
+func (a access) Now() clock.Instant { return a.l.clock.Now() }
+func (a access) Drift() clock.Drift { return a.l.cfg.Drift }
+
+// NodeTimeout returns Config.NodeTimeout, which is zero if the default applies.
 func (a access) NodeTimeout() time.Duration  { return a.l.cfg.NodeTimeout }
 func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
 func (a access) CheckKey(key string) error   { return a.l.checkKey(key) }
-func (a access) Retries() *jobcall.Retries   { return &a.l.jobRetries }
+
+// Retries returns the failed calls of jobs.Once, which tell a retry from a new tick.
+func (a access) Retries() *jobcall.Retries { return &a.l.jobRetries }
 
 func (a access) Sleep(ctx context.Context, d time.Duration) error { return a.l.sleep(ctx, d) }
 
@@ -44,12 +48,14 @@ func (a access) LatestFailure(key string) error {
 	return failure
 }
 
+// MaxWait returns the limit set by WithMaxWait, and whether there is one.
 func (a access) MaxWait() (d time.Duration, limited bool) {
 	return max(0, a.l.maxWait), a.l.maxWait != noWaitLimit
 }
 
 func (a access) WithoutMaxWait() *Locker { return a.l.withoutWaitLimit() }
 
+// LimitWait returns a context that also ends at the limit of WithMaxWait, if that is positive.
 func (a access) LimitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return a.l.limitWait(ctx)
 }

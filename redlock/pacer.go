@@ -42,7 +42,7 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 // A pollingPacer is the pacer without Config.Fair. It tracks competing processes, to
 // choose the backoff and the node to query first.
 type pollingPacer struct {
-	locker     *Locker
+	locker     *Locker         // the waiting call's Locker, for its backoff, clock and nodes
 	contenders turn.Contenders // what failed attempts have shown about competing processes
 }
 
@@ -79,7 +79,7 @@ func (l *Locker) readDelay(size int) time.Duration {
 // A fairPacer is the pacer of Config.Fair. It keeps the process in the fair queues on the nodes,
 // and pauses until the key is reserved for it or the next attempt is otherwise due.
 type fairPacer struct {
-	locker  *Locker
+	locker  *Locker      // the waiting call's Locker, for its backoff, clock and nodes
 	waiter  *fair.Waiter // the process's entry in the fair queues
 	outages int          // failed attempts that were not due to contention; sets the backoff
 }
@@ -107,9 +107,11 @@ func (p *fairPacer) pause(ctx context.Context, failed result) error {
 	return l.interruption(ctx)
 }
 
+// plan makes the next attempt carry the process's entry in the fair queues.
 func (p *fairPacer) plan(plan attemptPlan) attemptPlan {
 	plan.waiter = p.waiter
 	return plan
 }
 
+// stop removes the process from the fair queues on the nodes.
 func (p *fairPacer) stop() { p.waiter.Leave() }

@@ -17,6 +17,7 @@ type pool struct {
 	workers int        // running goroutines
 }
 
+// submit runs f on a new worker, or queues it if the pool is at its limit. It does not wait.
 func (p *pool) submit(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
-// A recordReading implements [lockaccess.Reading]. It ties the requests for a job's record to
-// the Locker's lifetime, errors and trace.
+// A recordReading holds the nodes' copies of a job's record, which it can repair or replace for
+// package jobs ([lockaccess.Reading]). Its requests use the Locker's lifetime, errors and trace.
 type recordReading struct {
-	locker   *Locker
+	locker   *Locker              // the Locker whose nodes store the record
 	key      string               // the job's key, without Config.KeyPrefix or the record's suffix
 	store    recordstore.Store    // reads and writes the record on the nodes
 	snapshot recordstore.Snapshot // each node's copy of the record, as ReadRecord found it

@@ -23,20 +23,20 @@ import (
 // safe: a node may have granted the key to another client and then lost it. The
 // quarantine keeps such a node from counting until that grant has expired.
 type extension struct {
-	lease   *Lease
-	round   *round.Round
+	lease   *Lease         // the lease that is being extended
+	round   *round.Round   // the extend operations sent to the nodes, and their votes
 	ttl     time.Duration  // the TTL that the round sets
-	number  int            // this round's number among the lease's extensions; see protocol.Placement
+	number  int            // the round's sequence number for this lease, in protocol.Placement
 	settled [maxNodes]bool // per node: no acquire or restore was outstanding when the round started
 
 	denied       atomic.Uint32 // a nodeset.Set: the nodes on which another token has prevented a restore
-	deniedSignal chan struct{} // capacity 1; signaled when a node joins denied; nil unless the extension failed
+	deniedSignal chan struct{} // wakes repeatRestores if a restore is denied; nil unless the extension failed
 
 	// Lease.mu guards the fields below.
 	found    [maxNodes]protocol.KeyStatus // what each node's reply says about the key
 	holders  [maxNodes]Token              // what each node has instead of the lease's lock token
-	complete bool                         // found includes all replies that came before the round finished
-	repeated bool                         // the round has been repeated, or is itself a repeat
+	complete bool                         // the round's replies so far are recorded; later ones call restoreKeys
+	repeated bool                         // no inconclusive result may resend it: it was resent, or is a resend
 }
 
 // startExtension sends an extension of the lease. A wait for its round lasts until

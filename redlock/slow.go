@@ -23,8 +23,8 @@ func (l *Locker) attemptUnlessTooSlow(ctx context.Context, key string, plan atte
 	return res
 }
 
-// recordUnanswered informs areNodesTooSlow if an attempt that began at start has ended
-// without replies from a majority.
+// recordUnanswered records the duration of an attempt that began at start, if it ended without
+// replies from a majority. areNodesTooSlow uses that to hold back further attempts.
 func (l *Locker) recordUnanswered(res result, start clock.Instant) {
 	if res.err != nil && isUnanswered(res.err.Votes) {
 		l.nodes.RecordUnanswered(l.clock.Now().Lower(start))

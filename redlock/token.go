@@ -23,6 +23,7 @@ type Token = node.Token
 // maxName limits Config.Name, in bytes, because it is sent with every command.
 const maxName = 128
 
+// checkHolderName returns an error if name is not valid as Config.Name.
 func checkHolderName(name string) error {
 	switch {
 	case len(name) > maxName:

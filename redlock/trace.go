@@ -97,8 +97,8 @@ type ReleaseEvent struct {
 // https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md#moving-to-a-new-server.
 type NodeEvent struct {
 	Node string // name of the node, as returned by Node.String
-	Up   bool   // whether the node is connected and not excluded
-	Err  error  // why the connection failed or ended, why the node is excluded, or why it cannot move
+	Up   bool   // whether the node is connected and not excluded from voting
+	Err  error  // why the node is down or excluded, or why the Locker cannot follow its host name's move
 }
 
 // A QuarantineEvent reports a node's quarantine.
@@ -128,6 +128,7 @@ func Join(a, b *Trace) *Trace {
 	}
 }
 
+// chainHooks returns a hook that calls a and then b. Either may be nil.
 func chainHooks[E any](a, b func(E)) func(E) {
 	switch {
 	case a == nil:
@@ -166,12 +167,14 @@ func (e ReleaseEvent) String() string {
 	return fmt.Sprintf("%+v", plain(e))
 }
 
+// acquireFailed calls the Acquired hook, if set, for a call that has failed with why.
 func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{Key: why.Key, Attempts: why.Attempts, Elapsed: why.Elapsed, Err: why, Context: ctx})
 	}
 }
 
+// acquired calls the Acquired hook, if set, for l, whose acquiring call started at begun.
 func (t *Trace) acquired(l *Lease, begun clock.Instant) {
 	if t.Acquired != nil {
 		l.mu.Lock()
@@ -212,6 +215,7 @@ func (t *Trace) nodeChanged(e NodeEvent) {
 	}
 }
 
+// quarantined reports q, if not nil, for the named node. noQuorum means too few others can vote.
 func (t *Trace) quarantined(name string, q *QuarantineError, noQuorum bool) {
 	if t.Quarantined != nil && q != nil {
 		t.Quarantined(QuarantineEvent{Node: name, Cause: q.Cause, Why: q.Why, For: q.For, noQuorum: noQuorum})

@@ -32,8 +32,8 @@ type Vote struct {
 	Remaining time.Duration
 	// Foreign reports that the key holds application data or another program's lock.
 	Foreign bool
-	// Readers reports that shared leases hold the key, and Reserved that a waiter goes
-	// first; see [Config.Fair]. Holder then has a fixed value, and HolderName is empty.
+	// Readers reports that shared leases hold the key, and Reserved that it is kept for an
+	// earlier waiter; see [Config.Fair]. Holder then has a fixed value, and HolderName is empty.
 	Readers, Reserved bool
 	// Quarantined is the time left in the node's quarantine. If it is positive, Vote is
 	// Unknown or Unsent, and Err is a [*QuarantineError].

@@ -18,7 +18,7 @@ import (
 // and recomputes all deadlines if one has jumped. After such an event a lease
 // ends at most one tick late.
 type watchdog struct {
-	clock clock.Clock
+	clock clock.Clock   // Config.Clock, for the time and the timer
 	epoch clock.Instant // the origin of all deadlines; the time of creation
 	wake  chan struct{} // makes run check the deadlines at once; capacity 1
 
@@ -26,7 +26,7 @@ type watchdog struct {
 	watchlist
 	ticked  time.Duration // latest wakeup, relative to epoch
 	next    time.Duration // next scheduled wakeup, relative to epoch; zero if none
-	recent  time.Duration // checkInterval of the last lease watched since the latest wakeup, or zero
+	recent  time.Duration // longest next sleep: checkInterval of the last lease watched since a wakeup, or 0
 	planned clock.Instant // when all deadlines were last computed
 	stale   bool          // a clock has jumped since planned, so all deadlines must be recomputed
 }
@@ -265,7 +265,7 @@ func (w *watchlist) delete(l *Lease) {
 // reorder restores the heap order after l's deadline has changed.
 func (w *watchlist) reorder(l *Lease) { heap.Fix(&w.due, l.watched.index-1) }
 
-// count adds delta, 1 or -1, to l's counts in w.short and w.tokens.
+// count adds delta, 1 or -1, to the numbers of leases with l's checkInterval and with its token.
 func (w *watchlist) count(l *Lease, delta int) {
 	if tick := l.checkInterval(); tick < maxTick {
 		w.short[tick/time.Millisecond] += delta
@@ -306,7 +306,7 @@ func (w *watchlist) takeDue(at time.Duration) (due []*Lease) {
 	}
 }
 
-// tick returns the shortest checkInterval of the leases, rounded down to milliseconds.
+// tick returns how often to check for clock jumps: the leases' shortest checkInterval, in whole ms.
 func (w *watchlist) tick() time.Duration {
 	for ms, n := range &w.short {
 		if n > 0 {
