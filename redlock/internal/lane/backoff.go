@@ -47,7 +47,8 @@ func (l *Lane) RequestReconnect() bool {
 	return l.rejectReason(now) == nil
 }
 
-// requestReconnect implements RequestReconnect. l.mu must be held.
+// requestReconnect makes reconnecting urgent. Unless it has run within LaterPause, it also has a
+// lane that is down connect at once, if l.canRetryNow allows. l.mu must be held.
 func (l *Lane) requestReconnect(now clock.Instant) {
 	recent := !l.reconnectWantedAt.IsZero() && now.Lower(l.reconnectWantedAt) < LaterPause
 	l.reconnectWantedAt = now

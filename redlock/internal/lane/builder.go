@@ -22,18 +22,19 @@ import "github.com/quorumlock/quorumlock/redlock/node"
 // An excluded operation waits for a later batch, as do all later operations on
 // its key. Other keys proceed, so a hot key does not block the lane.
 
-// A batchBuilder selects the operations of a batch and sorts them by kind, in up to two halves. It
-// leaves out any operation that could otherwise run out of order on its key.
+// A batchBuilder selects the operations of a batch and sorts them by kind. If the batch releases a
+// key and then acquires it, the operations before that acquire and the rest are sorted as separate
+// halves. It leaves out any operation that could otherwise run out of order on its key.
 type batchBuilder struct {
 	seen map[string]keyState // what the accepted operations do to each key
 	busy map[string]bool     // keys of the outstanding batches, which this batch must exclude
 	n    int                 // number of operations accepted
-	half int                 // number of operations before the first acquire of a released key; 0 if none
+	half int                 // index of the first acquire of a key that the batch has released, or 0
 
-	fencing [node.OpSwap + 1]fencing // for each kind, whether the accepted operations are fenced
+	fencing [node.OpSwap + 1]fencing // by kind, whether accepted operations are fenced; they must all agree
 }
 
-// A fencing records whether operations have a fence counter.
+// A fencing says whether operations use a fence counter. Those of one kind in a batch must agree.
 type fencing uint8
 
 const (
@@ -42,7 +43,8 @@ const (
 	fenced
 )
 
-// fencingOf returns whether op is fenced or unfenced. A release can share a batch with either.
+// fencingOf returns fenced if op names a fence counter, else unfenced. For a release, it returns
+// either.
 func fencingOf(op *node.Op) fencing {
 	switch {
 	case op.Kind == node.OpRelease:
@@ -53,7 +55,8 @@ func fencingOf(op *node.Op) fencing {
 	return fenced
 }
 
-// A keyState records the effect on one key of the batch being built.
+// A keyState records what the batch being built does to one key, and so which operations on it
+// still fit.
 type keyState uint8
 
 const (

@@ -41,8 +41,8 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 	return l.waitWhileIdle(ctx, idle, timer)
 }
 
-// waitWhileIdle is the rest of waitForWork on an idle connection. It waits for l.wake or timer, and
-// returns an error if conn.Idle detects a disconnect or ctx is done.
+// waitWhileIdle waits for l.wake or timer, and reports whether the lane was woken. Meanwhile conn.Idle
+// watches the idle connection. It returns an error if that detects a disconnect or ctx is done.
 func (l *Lane) waitWhileIdle(ctx context.Context, conn optional.Idler, timer clock.Timer) (woken bool, _ error) {
 	idling, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)

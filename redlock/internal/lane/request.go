@@ -23,7 +23,7 @@ type Request struct {
 	state            requestState // how far the request has progressed
 	noResend         bool         // was canceled, so it must not be resent after a connection failure
 	resent           bool         // has been queued again after a connection failure
-	firstHadNoEffect bool         // the node rejected the copy sent on the failed connection, without effect
+	firstHadNoEffect bool         // the node answered its first send with an error and did not execute it
 	cleanup          bool         // a cleanup release created by the lane
 	reply            *node.Reply  // the final reply, or nil; immutable once delivered
 }
@@ -35,8 +35,8 @@ type Receiver interface {
 	Deliver(i int, reply *node.Reply, now clock.Instant)
 }
 
-// A TimedReceiver is a Receiver that knows when its round started. A lane that is behind drops only
-// the requests of such receivers.
+// A TimedReceiver is a Receiver that knows when its round started. A lane that cannot keep up drops
+// stale requests by that age, and only those of such receivers.
 type TimedReceiver interface {
 	Started() clock.Instant
 }

@@ -20,17 +20,17 @@ type TokenState struct {
 	// extend were sent, or nil.
 	acquireConn, extendConn *connStatus
 
-	confirmed *server // server process that last confirmed the key; nil if none has since the latest restore
+	confirmed *server // process that last granted an acquire, swap or extend; Restore clears it
 
-	ttl   time.Duration // longest TTL sent to the node
-	since time.Duration // latest time at which the TTL may have started, ignoring requests in flight
+	ttl   time.Duration // longest TTL that the key may have been given on the node
+	since time.Duration // latest time at which the key's TTL may have started, ignoring requests in flight
 
 	retryAt time.Duration // when to send the next cleanup release
 
 	presence       keyPresence // whether the node may have the key
 	releaseOnReply bool        // the pending acquire was undone: release the key once it completes
 	inCleanup      bool        // this TokenState is in Lane.cleanup
-	tries          uint8       // number of cleanup retries, capped at 5
+	tries          uint8       // number of cleanup retries, capped at 5; each doubles the next pause
 }
 
 // Inherited returns the TokenState for a new token that will replace the token of an
@@ -50,7 +50,7 @@ const (
 // when an operation got no reply on that connection.
 type connStatus struct {
 	fate   fate          // whether the connection is open, was killed or could not be killed
-	since  time.Duration // when the next connection replaced it, relative to Lane.createdAt
+	since  time.Duration // when the lane replaced this connection, relative to Lane.createdAt
 	server *server       // the server process at the other end
 }
 
@@ -91,7 +91,7 @@ func (ts *TokenState) mayOutliveRelease() bool {
 // flight, or got no reply on a connection that has not been killed or replaced.
 func (ts *TokenState) isUnread() bool { return ts.maySetLater() && ts.acquireConn.fate == open }
 
-// expiresSoon reports whether the node may have the key, but for less than half of its TTL.
+// expiresSoon reports whether the node may have the key, with less than half of its TTL left.
 func (ts *TokenState) expiresSoon(now time.Duration) bool {
 	left := ts.since + ts.ttl - now
 	return ts.presence == maybeSet && 0 < left && left < ts.ttl/2
@@ -118,7 +118,8 @@ func (ts *TokenState) maxLifetime() time.Duration {
 	return ts.ttl
 }
 
-// recordSend records that op is being sent on the given connection.
+// recordSend updates ts when op is sent on connection on. An acquire or swap makes it maybeSet. For
+// those and an extend, ts keeps the connection and the TTL, to bound the key's lifetime.
 func (ts *TokenState) recordSend(op *node.Op, on *connStatus, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
@@ -134,8 +135,8 @@ func (ts *TokenState) recordSend(op *node.Op, on *connStatus, now time.Duration)
 	ts.ttl = max(ts.ttl, op.TTL)
 }
 
-// recordReply records the node's reply to op. cutOff indicates that the
-// connection failed before a reply arrived.
+// recordReply updates from the reply to op whether the node may have the key, and when its TTL may
+// have started. cutOff indicates that the connection failed before a reply arrived.
 func (ts *TokenState) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
 	if op.Kind == node.OpRelease {
 		if reply.Vote != quorum.Unknown && !ts.maySetLater() {
@@ -188,8 +189,8 @@ func (l *Lane) IsSettled(ts *TokenState) bool {
 	return ts.isSettled()
 }
 
-// HasConfirmed reports whether the node has confirmed ts's key since the latest
-// restore, and is not known to have restarted afterward.
+// HasConfirmed reports whether the node has granted an acquire, swap or extend of ts's lock token
+// since the latest restore was queued, and is not known to have restarted afterward.
 func (l *Lane) HasConfirmed(ts *TokenState) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,16 +214,17 @@ func (l *Lane) Adopt(req *Request, now clock.Instant) {
 	*req.TokenState = TokenState{acquire: req, presence: maybeSet, ttl: req.Op.TTL, since: l.sinceStart(now)}
 }
 
-// UndoPending cancels ts's acquire and releases its key, unless the acquire has already completed.
-// The package comment compares it with the alternatives.
+// UndoPending withdraws ts's acquire if it is queued, or releases its key on reply if it was sent.
+// It keeps the key of an answered acquire. The package comment compares it with the alternatives.
 func (l *Lane) UndoPending(ts *TokenState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.undoPending(ts)
 }
 
-// undoPending implements UndoPending. It returns false if the acquire has completed, so that the
-// caller must release any key itself. l.mu must be held.
+// undoPending withdraws ts's acquire if it is queued, or has its key released on reply if it was
+// sent. It returns false if the acquire was answered: the caller must then release the key. l.mu
+// must be held.
 func (l *Lane) undoPending(ts *TokenState) (done bool) {
 	req := ts.acquire
 	if req == nil {

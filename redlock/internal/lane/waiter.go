@@ -17,7 +17,7 @@ func (s waiterSet) recordQueued(op *node.Op) {
 	}
 }
 
-// recordWithdrawn undoes recordQueued for an op that will never be sent.
+// recordWithdrawn lowers the count of op's waiter if op is its acquire, which will never be sent.
 func (s waiterSet) recordWithdrawn(op *node.Op) {
 	if op.Waiter != nil && op.Kind == node.OpAcquire {
 		s[op.Waiter.ID]--
