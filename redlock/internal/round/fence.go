@@ -55,9 +55,9 @@ var ErrAbove = errors.New("fence counter is above the chosen fencing token")
 // A fenceAgreement raises the nodes' fence counters to an attempt's fencing
 // token as their acquire replies arrive.
 type fenceAgreement struct {
-	tracker *TokenTracker // of the acquire
+	tracker *TokenTracker // tracks the acquire's lock token, and sends the stamps that nobody awaits
 	fence   fence.Token   // the chosen fencing token
-	stamp   *Round        // the OpStamp round; nil if a quorum already returned fence
+	stamp   *Round        // the round that counts the nodes that have recorded fence; nil if a quorum returned it
 }
 
 // raiseNodeFence handles node i's reply to the acquire. It raises the node's

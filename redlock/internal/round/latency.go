@@ -11,14 +11,15 @@ import (
 // This file predicts whether nodes will vote in time. A wrong prediction costs time,
 // never safety.
 
-// RecordUnanswered tells AreTooSlow that a round waited for d without replies from a majority.
+// RecordUnanswered records that a round waited for d without replies from a majority. Until
+// RecordAnswered, AreTooSlow reports true for callers that have about d or less left.
 func (n *Nodes) RecordUnanswered(d time.Duration) {
 	if int64(d) > n.unanswered.Load() {
 		n.unanswered.Store(int64(d))
 	}
 }
 
-// RecordAnswered undoes RecordUnanswered, because a majority replies again.
+// RecordAnswered records that a majority replies again, so AreTooSlow forgets unanswered rounds.
 func (n *Nodes) RecordAnswered() { n.unanswered.Store(0) }
 
 // AreTooSlow reports whether an attempt would probably time out. left is the caller's remaining time,

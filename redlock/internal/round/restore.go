@@ -14,8 +14,8 @@ import (
 // later. The node can then get the key only through [TokenTracker.Restore].
 func (t *TokenTracker) IsSettled(i int) bool { return t.round.nodes.lanes[i].IsSettled(&t.states[i]) }
 
-// HasConfirmed reports whether node i has confirmed the key since the latest restore,
-// and is not known to have restarted afterward.
+// HasConfirmed reports whether node i has granted an acquire, swap or extend of the lock token
+// since the latest restore there, and is not known to have restarted afterward.
 func (t *TokenTracker) HasConfirmed(i int) bool {
 	return t.round.nodes.lanes[i].HasConfirmed(&t.states[i])
 }
@@ -44,6 +44,7 @@ func (t *TokenTracker) Restore(i int, holder node.Token, ttl time.Duration, fenc
 // A denialReceiver is a [lane.Receiver] that is called only for denials.
 type denialReceiver func(i int)
 
+// Deliver calls f with i if node i has denied the request, and ignores any other reply.
 func (f denialReceiver) Deliver(i int, reply *node.Reply, _ clock.Instant) {
 	if reply.Vote == quorum.Denied {
 		f(i)

@@ -19,22 +19,23 @@ type sleeper struct {
 	prev, next    *sleeper      // neighbors in timeouts.ring
 }
 
+// wake ends the wait of w's goroutine. It does not block.
 func (w *sleeper) wake() { wakeup.Signal(w.woken) }
 
 // timeouts wakes the goroutines that wait for rounds at their deadlines. They share one timer, set to
 // the earliest deadline, because most finish long before it fires.
 type timeouts struct {
-	clock    clock.Clock
+	clock    clock.Clock   // source of time and of the shared timer
 	epoch    clock.Instant // the time from which deadlines are measured
 	wake     chan struct{} // capacity 1; tells run that the earliest deadline has changed
-	sleepers sync.Pool     // of idle *sleeper
+	sleepers sync.Pool     // idle *sleeper values, for reuse
 
-	interrupted chan struct{} // closed by interrupt
+	interrupted chan struct{} // closed by interrupt, to end waits for a staged round's first node
 
 	mu      sync.Mutex    // guards the fields below and the sleepers in ring
 	ring    sleeper       // sentinel of the circular list of registered sleepers, sorted by deadline
 	next    time.Duration // when the timer fires, relative to epoch; zero if idle
-	closing bool          // interrupt has been called
+	closing bool          // interrupt has been called, so new interruptible sleepers are woken at once
 }
 
 func newTimeouts(c clock.Clock) *timeouts {

@@ -19,7 +19,7 @@ type TokenTracker struct {
 	inline [inlineNodes]lane.TokenState // backs states, to save an allocation
 
 	// These fields apply only to an acquire, whose awaitSplit reads them.
-	nodeTimeout time.Duration      // Spec.NodeTimeout
+	nodeTimeout time.Duration      // the Locker's node timeout, which scales the wait after a split vote
 	previous    split.Observations // Spec.Previous: the votes of the call's previous attempt
 }
 
@@ -84,7 +84,8 @@ func (t *TokenTracker) UndoPrevious() {
 	}
 }
 
-// UndoPending is like Undo, but only for the nodes whose acquire is still queued or in flight.
+// UndoPending withdraws the acquire where it is still queued, and releases the key on reply where
+// it is in flight. Nodes that have already answered keep the key.
 func (t *TokenTracker) UndoPending() {
 	for i, lane := range t.round.nodes.lanes {
 		lane.UndoPending(&t.states[i])
