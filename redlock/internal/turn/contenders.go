@@ -19,9 +19,9 @@ const AllNodes = -1
 // only if it grants. Most attempts then cost one command, and that node breaks
 // the tie between waiters that could otherwise split the vote.
 type Contenders struct {
-	BackoffStep int // argument for the next call to Config.Backoff
+	BackoffStep int // argument for the Locker's Config.Backoff; a higher one pauses longer
 
-	key      string // the key as stored on the nodes
+	key      string // the key as stored on the nodes; its hash selects the node to try first
 	staged   bool   // the next attempt tries one node first
 	attempts int    // number of failed attempts
 

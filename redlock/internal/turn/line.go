@@ -25,8 +25,8 @@ type Line[V any] struct {
 	served  chan struct{} // closed when the server has returned
 }
 
-// A Server produces the values of a line until ctx is done, which happens when the line
-// has ended.
+// A Server produces the values that a line's waiters want, such as semaphore slots, and delivers them
+// with [Line.Serve]. It runs until ctx is done, which happens when the line has no waiters left.
 type Server[V any] func(ctx context.Context, line *Line[V])
 
 // Wait waits in key's line for a value. If there is no line, Wait creates one and calls start with a
@@ -101,7 +101,7 @@ func (l *Line[V]) Len() int {
 	return l.waiting.Len()
 }
 
-// Explain records v as the reason why the server has no value yet.
+// Explain records v as the reason why the server has no value yet, for waiters that give up.
 func (l *Line[V]) Explain(v V) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

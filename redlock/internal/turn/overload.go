@@ -13,10 +13,10 @@ const maxWasted = 3
 // its lease. While the local queue is overloaded, an oldest caller that gives up passes the turn to the
 // newest. The next turn goes to the oldest again, so a patient caller keeps advancing.
 type overload struct {
-	wasted        int  // turns wasted since a caller was last served in order
-	arrived       bool // a caller has been queued since the first of the wasted turns
+	wasted        int  // turns wasted since the oldest caller last got a lease that it used
+	arrived       bool // a caller has been queued since the first wasted turn; if not, the order stays FIFO
 	newestHasTurn bool // the current turn went to the newest waiter
-	leaseUnused   bool // the holder is about to release its lease unused; see MarkUnused
+	leaseUnused   bool // the holder will release its lease unused, so its turn counts as wasted
 }
 
 // chooseSuccessor records that a caller has given up its turn, and moves the next caller to the front

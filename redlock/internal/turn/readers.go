@@ -16,7 +16,7 @@ type readers struct {
 	inGroup   int           // members of the current group that have not finished their attempt
 	limit     int           // largest size of the next group
 	admitted  bool          // a reader has acquired the key since the queue was last empty
-	fullSince clock.Instant // when the key first had too many readers since the latest Admit, or zero
+	fullSince clock.Instant // when an attempt first found too many readers on the key; Admit resets it
 }
 
 // Admit is called by a reader that has the turn and has acquired a shared lease on key. It starts a
@@ -47,8 +47,9 @@ func (q *Queue) EndGroupAttempt(key string) (last bool) {
 	return r.inGroup == 0
 }
 
-// RequeueReader is like [Queue.EndGroupAttempt] followed by [Queue.Enter], but the caller enters at the
-// front. If it was the group's last member, it keeps the turn, and must end the group's Wait.
+// RequeueReader ends a group member's failed attempt, and waits at the front of the queue for its
+// next turn. If the caller was the group's last member, it gets the turn at once, last is true, and
+// it must end the group's Wait.
 func (q *Queue) RequeueReader(ctx context.Context, c Caller) (t Turn, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -30,12 +30,12 @@ const (
 // acquire directly follows the previous release, so other processes would rarely
 // find the key free. Streaks are therefore bounded, as in lock cohorting.
 type streak struct {
-	began, last    clock.Instant // when the first lease was won, and when the latest was won or ended
+	began, last    clock.Instant // began is when the first lease was won; last, when the latest was won or ended
 	leases         int           // number of leases so far
 	limit          int           // leases after which to yield; 0 if no other process is known to want the key
-	uncontended    int           // number of consecutive earlier streaks that saw no other process
+	uncontended    int           // consecutive earlier streaks without a competitor; maxUncontended lifts limit
 	hadLocalWaiter bool          // a goroutine has waited in the local queue for one of the leases
-	restarts       bool          // the next lease resets began, but the lease count continues
+	restarts       bool          // the next lease restarts the streak's duration, but not its lease count
 }
 
 // next returns the streak after one more lease. waiting is the length of the

@@ -12,12 +12,12 @@ type Try struct {
 	Done         chan struct{} // closed when the try or release ends
 	CountsAsHeld bool          // a caller that times out gets ErrHeld; set for TakeOver, Resume and releases
 	Failure      error         // error for the waiting callers; nil if the result does not apply to them
-	Timeout      time.Duration // how long the try was allowed to take
+	Timeout      time.Duration // how long the try was allowed to take; a waiter with more time may try again
 }
 
 // Begin starts a try on key, bypassing the local queue, and reports whether it did. If so, the caller
 // must call [Queue.End]. Otherwise, other is the try or release to wait for, or nil if this process
-// holds the key. countsAsHeld means that the try is for an existing lease.
+// holds the key. countsAsHeld means that the try continues an existing lease, as TakeOver does.
 func (q *Queue) Begin(key string, now clock.Instant, countsAsHeld bool) (mine bool, other *Try) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
