@@ -5,10 +5,10 @@
 //   - An entry is a waiter's record in one node's fair queue, and a ticket is its sort key.
 //   - A position is what a waiter knows about its entries on all nodes.
 //   - A reservation keeps a free key for the first waiter, which the node notifies.
-//   - A [Listener] subscribes to those notifications. A Locker has one.
+//   - A [Listener] subscribes to those notifications. A Locker with Config.Fair has one.
 //
-// The Listener runs one goroutine for each node, and its mutex also guards the positions. The package
-// affects waiting times and order, never safety. Read waiter.go first.
+// Once a waiter has joined, the Listener runs one goroutine for each node. Its mutex also guards the
+// positions. The package affects waiting times and order, never safety. Read waiter.go first.
 package fair
 
 import (
@@ -36,12 +36,12 @@ const (
 
 // A Config configures a [Listener] and its waiters.
 type Config struct {
-	Nodes    *round.Nodes
-	Clock    clock.Clock
-	Name     string                    // the Locker's Config.Name
-	Backoff  func(n int) time.Duration // the Locker's Config.Backoff
-	NewToken func() node.Token         // returns a lock token that no lease has
-	Group    *errgroup.Group           // owns the goroutines
+	Nodes    *round.Nodes              // the nodes that keep the fair queues
+	Clock    clock.Clock               // source of time and timers
+	Name     string                    // the Locker's Config.Name, which labels its entries in the fair queues
+	Backoff  func(n int) time.Duration // returns the pause after the nth failed attempt, for waiters that poll
+	NewToken func() node.Token         // returns an unused lock token, for the release that removes an entry
+	Group    *errgroup.Group           // runs the goroutines that keep the subscriptions
 	Closing  <-chan struct{}           // ends all waits when it is closed
 }
 
@@ -49,16 +49,16 @@ type Config struct {
 // one connection to each node when the first call has to wait. It is safe for
 // concurrent use. Restart and Close do nothing if it is nil.
 type Listener struct {
-	cfg     Config
+	cfg     Config             // the settings, which the waiters use too
 	channel string             // the Pub/Sub channel on which the nodes notify this Locker
 	ctx     context.Context    // canceled by Close
 	cancel  context.CancelFunc // cancels ctx, which ends all subscriptions
 
 	mu         sync.Mutex           // guards the fields below and the positions
 	positions  map[string]*position // of the waiters that have joined, by ID
-	lastID     int64                // the number in the latest position's ID
+	lastID     int64                // number of positions created so far; makes their IDs unique
 	subscribed nodeset.Set          // nodes on which the subscription is active
-	restarts   []context.CancelFunc // by node; each ends the subscription, or the pause after it
+	restarts   []context.CancelFunc // by node; ends the subscription or the pause after it, to subscribe again
 }
 
 // NewListener returns a Listener that runs until ctx is done or it is closed.
@@ -87,6 +87,7 @@ func (s *Listener) newPosition(ticket int64) *position {
 	return p
 }
 
+// removePosition unregisters p, so that it receives no more notifications.
 func (s *Listener) removePosition(p *position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

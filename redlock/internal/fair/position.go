@@ -8,14 +8,14 @@ import (
 
 // A position is what a waiter knows about its entries in the nodes' fair queues.
 type position struct {
-	listener *Listener
-	id       string        // node.Waiter.ID of the entries
+	listener *Listener     // passes notifications to this position, and owns its mutex
+	id       string        // identifies the waiter in its entries and in notifications
 	changed  chan struct{} // capacity 1; wakes AwaitTurn to read positionStatus again
 
 	// The fields below are guarded by listener.mu.
 	positionStatus
-	attempts int   // number of attempts made from this position
-	highest  int64 // largest ticket that a node has reported, or the proposed one
+	attempts int   // number of attempts so far; used to ignore replies to earlier ones
+	highest  int64 // ticket for the next attempt: the proposed one, or the largest that a node raised it to
 	fixed    bool  // a node has replied to the proposed ticket, so attempts send highest as final
 }
 
@@ -31,6 +31,7 @@ type positionStatus struct {
 	unsubscribed bool        // the subscription has ended on one of the nodes in listening
 }
 
+// status returns a copy of what the waiter has learned since its latest attempt began.
 func (p *position) status() positionStatus {
 	p.listener.mu.Lock()
 	defer p.listener.mu.Unlock()
@@ -40,7 +41,8 @@ func (p *position) status() positionStatus {
 // signal wakes AwaitTurn after a change of the status. It does not block.
 func (p *position) signal() { wakeup.Signal(p.changed) }
 
-// beginAttempt resets the status, and returns the results of [Waiter.BeginAttempt].
+// beginAttempt resets the status. It returns the entry to send to each node, and a function that
+// records the attempt's replies in p.
 //
 // The first attempt proposes a ticket, and each node raises it above those in its
 // queue. Later attempts send the largest result as final, so that all nodes sort alike

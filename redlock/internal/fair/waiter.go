@@ -36,17 +36,17 @@ const partialBackoff = 4
 // A Waiter is a process's wait for one key. It may pass from one call to another. Only
 // one goroutine at a time may use it, except that calls of BeginAttempt may overlap.
 type Waiter struct {
-	listener *Listener
-	key      string    // includes the prefix
+	listener *Listener // supplies the settings and the notifications
+	key      string    // the key that is waited for, including the Locker's prefix
 	shared   bool      // the call wants a shared lease
-	position *position // nil while the waiter is not in the fair queues
+	position *position // the state of its entries; nil while it is not in the fair queues
 
 	repeats int    // attempts since ahead or holder last changed; lengthens the backoff
 	ahead   int    // number of waiters ahead at the latest attempt
-	holder  string // the key's holder when repeats was last reset, or ""
+	holder  string // the key's holder as last recorded, or ""; a new one resets repeats
 
 	reserved   bool          // the latest attempt found the key reserved and without a holder
-	reservedAt clock.Instant // when the key was first found reserved with the current value of ahead
+	reservedAt clock.Instant // when the key was first found reserved with ahead unchanged; predicts the expiry
 }
 
 // NewWaiter returns a waiter that is not in the fair queues yet. key includes the prefix, and

@@ -18,20 +18,20 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A Store is the key of one record on a set of nodes.
+// A Store reads and writes one job's record, under one key on every node.
 type Store struct {
-	Nodes   *round.Nodes
-	Clock   clock.Clock
-	Timeout time.Duration // for each read or write
-	Key     string        // includes the prefix
+	Nodes   *round.Nodes  // the nodes that each store a copy of the record
+	Clock   clock.Clock   // times the reads and writes
+	Timeout time.Duration // how long each read or write waits for the nodes
+	Key     string        // the record's key on the nodes, including the Locker's prefix
 }
 
-// A Snapshot is the result of a read.
+// A Snapshot holds each node's copy of the record as a read found it. Writes are conditional on it.
 type Snapshot struct {
 	Copies jobrecord.Copies // by node; zero if the node has no valid copy or did not reply
 	At     clock.Instant    // when the read ended; each copy was then at least as old as its Age
 
-	replies []round.Result // by node; Granted for a record, and Denied for a missing key
+	replies []round.Result // each node's reply: Granted for a record, Denied for a missing key, or a failure
 }
 
 // Read returns the copies of all nodes that reply, including quarantined ones. A node's vote
@@ -75,8 +75,8 @@ func (s Store) countReply(i int, reply round.Result, start clock.Instant) round.
 	return round.Result{Vote: quorum.Granted, Reply: &node.Reply{Vote: quorum.Granted}, RTT: reply.RTT}
 }
 
-// Write stores next[i] on node i if that node's key is still as in snap, and returns the nodes' votes.
-// It skips a node whose record is zero or expired, or whose key snap could not read.
+// Write stores next[i] on node i if that node's key is still as in snap, and returns the nodes'
+// votes. It skips node i if next[i] is zero or expired, or if snap could not read its key.
 func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) []round.Result {
 	ops := make([][]node.Op, len(next))
 	for i, record := range next {

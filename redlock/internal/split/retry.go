@@ -8,15 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// A Retry describes a failed attempt that its caller wants to repeat.
+// A Retry describes a failed attempt, from which [Retry.Delay] computes the pause before the next.
 type Retry struct {
-	Votes, Previous Observations  // of this attempt, and of the call's previous one
+	Votes, Previous Observations  // Votes are this attempt's; Previous are the call's previous attempt's, or nil
 	Split           bool          // the vote was split; if false, no competitor is retrying
 	N               int           // number of earlier retries
 	Took            time.Duration // duration of the attempt
 	Left            time.Duration // time until the call's deadline
 	Limit           time.Duration // total time allowed for the call
-	Now             time.Time     // seeds the jitter
+	Now             time.Time     // the current wall time, used only to seed the jitter
 }
 
 // grantBits is the number of low bits of the jitter's seed that record which nodes granted.

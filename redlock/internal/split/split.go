@@ -78,13 +78,13 @@ func (votes Observations) hasHolder(holder string) bool {
 	return slices.ContainsFunc(votes, func(v Observation) bool { return v.Holder == holder })
 }
 
-// A Wait describes an attempt whose votes are split so far.
+// A Wait holds what [Wait.Limit] needs to decide how long a split attempt awaits its missing votes.
 type Wait struct {
-	Votes, Previous Observations    // of this attempt, and of the call's previous one
+	Votes, Previous Observations    // Votes are this attempt's; Previous are the call's previous attempt's, or nil
 	Latencies       []time.Duration // the usual latency of each node that has not voted
 	Elapsed         time.Duration   // time since the attempt started
 	Timeout         time.Duration   // time allowed for the attempt
-	NodeTimeout     time.Duration   // time allowed for the whole call
+	NodeTimeout     time.Duration   // time allowed for the whole call; the wait is at least 1/16 of it, up to Timeout
 }
 
 // Limit returns how long the attempt should wait for the missing votes, counted from
