@@ -14,14 +14,14 @@ type markerReading struct {
 	peer             node.Peer     // the server that the connection has reached
 	marker           marker        // the marker that the server has
 	age              time.Duration // of the marker, by the node's clock; negative if that was set back
-	quarantineLength time.Duration // a full quarantine: the longer of this client's and the writer's
+	quarantineLength time.Duration // a full quarantine: the longer of this client's and that in the marker
 
 	// sent and received are when the client requested the marker and got the reply. They include
 	// suspends, so they can be compared with the node's clock.
 	sent, received time.Duration
 	// at is when the client got the reply, not counting suspends. Quarantines are timed that way.
 	at time.Duration
-	// clockLead is how far peer.Time is ahead of the client's wall clock.
+	// clockLead is how far the node's wall clock (peer.Time) is ahead of the client's.
 	clockLead time.Duration
 }
 
@@ -69,7 +69,7 @@ func (v *Voters) AcceptMarker(i int, p node.Peer, replaced, found node.Marker, p
 	n.marker.confirm(r.received)
 }
 
-// newWatch returns a markerWatch whose only reading is r.
+// newWatch returns a new record of the marker in r, with which later probes are compared.
 func (v *Voters) newWatch(r markerReading) markerWatch {
 	return markerWatch{
 		id:       r.marker.id,
@@ -199,9 +199,9 @@ func (v *Voters) canCountAge(old *markerWatch, r markerReading) bool {
 	return r.clockLead.Abs() <= firstClockTolerance
 }
 
-// quarantineEnd returns the end of a quarantine that has the given time left at the time
-// at. left is negative if the quarantine is over. suspended is how long the client's
-// machine has been suspended in total.
+// quarantineEnd returns the end of a quarantine that has the given time left at the time at. left is
+// negative if the quarantine is over. An end in the past is moved later to allow for suspended, the
+// total time for which the client's machine has been suspended.
 func (r Rules) quarantineEnd(at, left, suspended time.Duration) time.Duration {
 	end := at + left
 	// Move an end in the past later by the time suspended, at most MaxTTL, but not beyond at. It is

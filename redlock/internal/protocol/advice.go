@@ -46,8 +46,8 @@ const EndsByItself = "this ends by itself"
 // modes that allow failovers follow a host name.
 const AddressFix = "if the nodes' addresses have changed, this client needs a restart"
 
-// sameServerAdvice returns AddressFix as a suffix for a SameServer error, or "" if it does not
-// apply.
+// sameServerAdvice returns the advice to restart the client if the nodes' addresses have changed, as
+// a suffix for a SameServer error. It returns "" in the modes that follow a host name.
 func (r Rules) sameServerAdvice() string {
 	if r.mode().AllowsFailover() {
 		return ""
@@ -55,7 +55,8 @@ func (r Rules) sameServerAdvice() string {
 	return " (" + AddressFix + ")"
 }
 
-// adviceFor returns the text of [node.QuarantineError.Advice] for a quarantine of n.
+// adviceFor returns the advice for a quarantine of n: that it ends by itself, and what to do if the
+// marker shows another client's different MaxTTL.
 func (r Rules) adviceFor(n *member) string {
 	if n.otherMaxTTL == 0 {
 		return EndsByItself

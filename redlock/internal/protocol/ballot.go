@@ -64,8 +64,8 @@ func IsFinished(b *quorum.Ballot, withdrawn int) bool {
 // Fences summarizes the fence counters of the nodes whose grants count for an
 // attempt. The largest becomes the lease's fencing token.
 type Fences struct {
-	Largest fence.Token // largest counter value
-	At      int         // number of nodes whose counter equals Largest
+	Largest fence.Token // largest fence counter among the grants, and so the lease's fencing token
+	At      int         // number of granting nodes whose fence counter has the largest value
 	Granted int         // number of nodes that granted
 }
 

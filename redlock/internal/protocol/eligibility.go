@@ -14,8 +14,8 @@ var ErrNoVoter = errors.New("not a voter")
 
 // A BarredError explains why a node is not eligible to vote.
 type BarredError struct {
-	Bar  Bar    // the reason
-	Twin string // for SameServer, the name of the node that already votes
+	Bar  Bar    // which rule bars the node, such as Replica or SameServer
+	Twin string // if Bar is SameServer, the name of the node that already votes for this server
 	why  string // the reason and its fix, as the error's text states them
 }
 

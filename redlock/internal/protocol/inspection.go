@@ -11,11 +11,11 @@ import (
 
 // A Holding describes the state of a key on a quorum of nodes.
 type Holding struct {
-	Held    bool          // a quorum stores the same token
+	Held    bool          // the lock is held: a quorum stores the same lock token
 	Token   node.Token    // the lock token on a quorum; may be empty if another program set the key
 	Left    time.Duration // time until fewer than a quorum store the lock token
-	NoLock  error         // non-nil if the key is not a lock on a quorum of nodes
-	Certain bool          // the missing replies could not change the result
+	NoLock  error         // if a quorum has data that is not a lock in the key, the reason, such as ErrEndless
+	Certain bool          // the nodes whose votes are unknown could not change whether the lock is held
 }
 
 // Inspected summarizes the replies to an inspection. It expects one reply per

@@ -23,9 +23,9 @@ import (
 type marker struct {
 	id               int64         // random ID and initial TTL in milliseconds; zero if there is no marker
 	runID            string        // run_id of the server process that the marker was written on
-	replicationID    string        // that server's replication ID when the marker was written
-	quarantineLength time.Duration // that of the writer, or zero if it knew that no locks were lost
-	nodes            int           // node count of the writer, or of the latest client with an even count
+	replicationID    string        // Peer.ReplicationID when the marker was written, to detect a failover
+	quarantineLength time.Duration // how long after its writing the node is quarantined; zero if no locks were lost
+	nodes            int           // how many nodes the writer lists, or the latest client with an even number
 }
 
 const (
@@ -52,8 +52,8 @@ func (m marker) String() string {
 	return fmt.Sprintf(markerFormat, m.id, m.runID, m.replicationID, m.quarantineLength.Milliseconds(), m.nodes)
 }
 
-// parseMarker returns the zero marker for an empty value, and a *BarredError for
-// a value that this version did not write.
+// parseMarker parses the value of a marker key. It returns the zero marker for an empty value, and a
+// *BarredError for a value that this version did not write.
 func parseMarker(value string) (m marker, err error) {
 	if value == "" {
 		return marker{}, nil
@@ -85,7 +85,7 @@ func markerAge(id, ttl int64) time.Duration {
 // would seem to be a century old.
 func (m marker) isShortened(ttl int64) bool { return ttl >= 0 && m.id-ttl >= maxMarkerAge }
 
-// IsShortened reports whether found is a marker that has lost most of its TTL.
+// IsShortened reports whether the server has cut the TTL of the marker found, which hides its age.
 func IsShortened(found node.Marker) bool {
 	m, _ := parseMarker(found.Value)
 	return m.isShortened(found.TTL)
@@ -179,9 +179,10 @@ func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Mar
 	return next, errs
 }
 
-// PlanInitUnused is like [Rules.PlanInit] for nodes on which no client holds a lock, so that none
-// needs a quarantine. It also replaces markers that PlanMarker would not trust, as after a restart.
-// A valid marker keeps its ID and TTL, because running clients would take new ones for data loss.
+// PlanInitUnused returns the marker to write on each node, or the zero Marker, so that none is
+// quarantined. No client may hold a lock on the nodes. It replaces markers that are missing or that
+// PlanMarker would not trust, as after a restart. A valid marker keeps its ID and TTL, because
+// running clients would take new ones for data loss. errs is as for [Rules.PlanInit].
 func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {

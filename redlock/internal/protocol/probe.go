@@ -40,22 +40,23 @@ var (
 type markerWatch struct {
 	id    int64         // ID of the last accepted marker; zero before the first
 	runID string        // run_id of the server that had the marker
-	age   time.Duration // greatest age that the current connection has reported
+	age   time.Duration // greatest age of the marker that the current connection has reported
 
-	// base is the smallest value of age - maxNodeElapsed(sent) among the readings. Unless the node's
-	// clock jumps, the marker's age at the client's time t is at most base + maxNodeElapsed(t).
+	// base serves to detect jumps of the node's clock: without one, the marker's age at the client's
+	// time t is at most base + maxNodeElapsed(t). It is the smallest value of
+	// age - maxNodeElapsed(sent) among the readings.
 	base     time.Duration
-	lastSent time.Duration // when the latest reading that went into base was sent
+	lastSent time.Duration // when the client sent the latest recorded reading of the marker's age
 
-	// A failed probe sets these fields, and the next connection interprets them.
-	failed    error // error of the failed probe; nil if no probe has failed
-	failedTTL int64 // TTL that the failed probe read, in milliseconds
-	jumped    bool  // the failed probe found the age too high, as after a clock jump
+	failed    error // error of a failed probe, which the next connection interprets; nil if none
+	failedTTL int64 // marker TTL in milliseconds that a failed probe read; for the next connection
+	jumped    bool  // a failed probe found the age too high, as after a clock jump; for the next connection
 
-	// A failed probe may have read another marker, which makes base and lastSent
-	// meaningless. It does not change these fields.
-	confirmedAt   time.Duration // when the latest reply that showed this marker was received
-	confirmedBase time.Duration // value of base at confirmedAt
+	// confirmedAt is when the latest reply that showed the watched marker was received. A failed
+	// probe may have read another marker, which makes base and lastSent meaningless. It does not
+	// change confirmedAt, confirmedBase or written.
+	confirmedAt   time.Duration
+	confirmedBase time.Duration // base, the bound that reveals clock jumps, when the marker was last seen
 	written       time.Time     // node's clock when the marker's age was zero
 }
 
@@ -68,7 +69,7 @@ func (w *markerWatch) confirm(received time.Duration) {
 // confirmedByNodeClock returns the time on the node's clock when the marker was last seen.
 func (w *markerWatch) confirmedByNodeClock() time.Time { return w.written.Add(w.age) }
 
-// A Probe records the start of one reading of a marker.
+// A Probe records the start of one reading of a marker, so that the result can be checked later.
 type Probe struct {
 	sent time.Duration // the client's time just before it sent the reading
 	age  time.Duration // greatest age of the marker that the node had reported before the reading

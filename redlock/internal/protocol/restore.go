@@ -40,15 +40,16 @@ func (f KeyStatus) isGrant() bool { return f == Kept || f == Gained }
 type Placement struct {
 	Latest int           // number of the latest extension that has started
 	Anchor int           // number of the latest round that found the key on a quorum at one instant
-	Nodes  []NodeHistory // one per node
+	Nodes  []NodeHistory // for each node, the rounds that last set, extended or missed the key there
 }
 
-// A NodeHistory is one node's part of a [Placement]. Its fields are numbers of rounds.
+// A NodeHistory records in which rounds a lease's key was last set, extended and missed on one node.
+// The acquire is round 0, and extensions are numbered from 1.
 type NodeHistory struct {
 	Extended int // latest extension that the node granted
-	Anchored int // latest anchor in which the node's KeyStatus was Kept
-	Restored int // latest extension that had started when a restore was queued
-	Vanished int // latest extension that found the key Vanished; zero if a later one found it Missing
+	Anchored int // number of the latest anchor in which the node extended a key that it already had (Kept)
+	Restored int // number of the latest extension when the node's last restore was queued; zero if none
+	Vanished int // latest extension that found the key expired or deleted; zero if a later one found it Missing
 }
 
 // lastWritten returns the latest round in which the key was set or extended.

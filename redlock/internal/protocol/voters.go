@@ -10,7 +10,7 @@
 //   - A restore sets a valid lease's key again on a node that lacks it.
 //   - The anchor is a lease's latest round that found its key on a quorum at one instant.
 //
-// The package performs no I/O, never waits, starts no goroutines and does not depend on Redis, so
+// The package performs no I/O, never waits, starts no goroutines and uses no Redis client, so
 // the model checker in package fencemodel calls the same functions. Its only mutex is that of
 // [Voters], under which no other is acquired. Read voters.go first, and then ballot.go.
 package protocol
@@ -95,21 +95,21 @@ type Voters struct {
 
 // A member is the voting state of one node. Its times are relative to Voters.born.
 type member struct {
-	barred        bool          // found to be a replica, cluster member, duplicate or evicting; see endBar
-	votingRunID   string        // run_id that no other node may vote for; empty if unknown or barred
-	slot          int           // hash slot (Peer.Slot) for which the node votes on that server
-	runID         string        // last admitted run_id; empty if there is none
-	replicationID string        // Peer.ReplicationID when last admitted
+	barred        bool          // was a replica, cluster member, duplicate or evicting; readmission quarantines it
+	votingRunID   string        // run_id of its server, kept to detect duplicates; empty if unknown or barred
+	slot          int           // Peer.Slot when last admitted; nodes with different slots may share a server
+	runID         string        // last admitted run_id, to detect restarts; empty if there is none
+	replicationID string        // Peer.ReplicationID when last admitted, to detect replaced data
 	until         time.Duration // end of the quarantine: grants count in rounds that start from then on
 	since         time.Duration // time of the event that caused the quarantine
 	what          string        // the event that caused the quarantine, such as "restarted"
 
-	proxied    bool                 // Peer.Proxied when last admitted
+	proxied    bool                 // the server last admitted is behind a proxy, which can hide restarts
 	cause      node.QuarantineCause // kind of the latest quarantine; empty if there was none
-	unreported bool                 // NewQuarantine has not returned this quarantine yet
+	unreported bool                 // the latest quarantine is yet to be reported through NewQuarantine
 	marker     markerWatch          // what is known of the node's marker; used only with Rules.Strict
 
-	otherMaxTTL time.Duration // MaxTTL of the accepted marker's writer, or zero; see Rules.OtherMaxTTL
+	otherMaxTTL time.Duration // estimated MaxTTL of the marker's writer if it differs, or zero; for advice
 }
 
 // quarantine starts a quarantine that lasts until the given time, unless the current one lasts
@@ -135,7 +135,8 @@ func (v *Voters) Admit(i int, p node.Peer, now clock.Instant) error {
 	return v.admit(i, p, now.Lower(v.born))
 }
 
-// admit is Admit with the time given relative to v.born.
+// admit does the work of Admit: it bars node i or records p as its server, and starts a quarantine
+// if p may have lost keys. at is the time since v.born.
 func (v *Voters) admit(i int, p node.Peer, at time.Duration) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -176,7 +177,8 @@ func IsDistinctive(runID string) bool { return runID != "" && runID != "0" }
 // knowsUptime reports whether p.Uptime is that of the process that holds the keys.
 func knowsUptime(p node.Peer) bool { return p.RunID != "" && !p.UptimeUnknown && !p.Proxied }
 
-// endBar starts a quarantine of the given length at the time at if n.barred is set, and clears it.
+// endBar clears n.barred when the node becomes eligible again. If it was set, endBar starts a
+// quarantine of the given length at the time at, because the node may lack keys of valid locks.
 func (n *member) endBar(at, length time.Duration) {
 	if n.barred {
 		n.barred = false
@@ -218,8 +220,9 @@ func (n *member) quarantineIfChanged(p node.Peer, at, length time.Duration, r Ru
 	}
 }
 
-// quarantineOnFirstContact starts a quarantine that runs from the start of p, and so
-// may be over already.
+// quarantineOnFirstContact quarantines a node that the client has not seen before, in case it has
+// just restarted. The quarantine runs from the start of the server p, so it may be over already. If
+// the uptime is unknown, it runs from at. Rules.Durable and Rules.Anonymous can exempt the node.
 func (n *member) quarantineOnFirstContact(p node.Peer, at, length time.Duration, r Rules) {
 	if r.Durable {
 		return
@@ -278,7 +281,8 @@ func (v *Voters) hasQuorumAt(at time.Duration) bool {
 	return voters >= quorum.Majority(len(v.nodes))
 }
 
-// quarantined is Quarantined with the times given relative to v.born.
+// quarantined returns the error that describes node i's quarantine, or nil if that was over when a
+// round began. began and at, the present, are relative to v.born.
 func (v *Voters) quarantined(i int, began, at time.Duration) *node.QuarantineError {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -295,8 +299,8 @@ func (v *Voters) quarantined(i int, began, at time.Duration) *node.QuarantineErr
 	}
 }
 
-// NewQuarantine returns node i's quarantine if it is running and NewQuarantine has
-// not returned it before. Otherwise it returns nil.
+// NewQuarantine returns node i's quarantine if it is running and NewQuarantine has not returned it
+// before, so that the caller reports each quarantine once. Otherwise it returns nil.
 func (v *Voters) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
 	v.mu.Lock()
 	unreported := v.nodes[i].unreported
