@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Connect returns a connection to n that is closed when the test ends. It fails the test on error.
+// Connect returns a connection to n whose reply timeout is limit, and which is closed when the test
+// ends. It fails the test on error.
 func Connect(t testing.TB, n node.Node, limit time.Duration) node.Conn {
 	t.Helper()
 	c, err := n.Connect(context.Background(), limit)

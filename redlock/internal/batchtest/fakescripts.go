@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 )
 
-// releaseInGo implements release.lua.
+// releaseInGo is release.lua for a fake server. It deletes each key that holds its lock token.
 func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
 	ours, reply := compareFakeTokens(tx, keys, argv)
 	tx.Del(ours...)
@@ -18,7 +18,7 @@ func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
 	return reply
 }
 
-// acquireInGo implements acquire.lua.
+// acquireInGo is acquire.lua for a fake server. It sets each free key and raises its fence counter.
 func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
 	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
 	var reply []any
@@ -53,7 +53,8 @@ func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
 	return reply
 }
 
-// stampInGo implements stamp.lua.
+// stampInGo is stamp.lua for a fake server. For each key that holds its lock token, it raises the
+// fence counter to the given fencing token.
 func stampInGo(tx *respfake.Tx, keys, argv []string) any {
 	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
 	var reply []any
@@ -92,7 +93,8 @@ func readFakeCounter(tx *respfake.Tx, counter string) (int64, bool) {
 	return int64(n), err == nil && n < 1<<53-1
 }
 
-// extendInGo implements extend.lua.
+// extendInGo is extend.lua for a fake server. For each key that holds its lock token, it raises the
+// TTL and renews that of any fence counter.
 func extendInGo(tx *respfake.Tx, keys, argv []string) any {
 	n := len(argv) / 2
 	locks, counters := keys[:n], keys[n:]

@@ -15,7 +15,8 @@ type Issuer struct {
 	listeners map[auth.CredentialsListener]bool // the current subscriptions
 }
 
-// Subscribe implements auth.StreamingCredentialsProvider.
+// Subscribe registers l for the credentials of later calls of Issue. It returns the current ones and
+// a function that unsubscribes, or i.Err if that is set.
 func (i *Issuer) Subscribe(l auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

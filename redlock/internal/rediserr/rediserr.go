@@ -16,7 +16,7 @@ type Error string
 // Error returns the text of the reply.
 func (e Error) Error() string { return string(e) }
 
-// RedisError implements redis.Error.
+// RedisError does nothing. It marks Error as an error reply for go-redis (redis.Error).
 func (Error) RedisError() {}
 
 // errorReply is equivalent to redis.Error. It matches Error and the error replies of go-redis.
@@ -31,7 +31,7 @@ func Is(err error) bool { return errors.As(err, new(errorReply)) }
 // IsClusterDown reports whether err is or wraps the reply of a cluster member that serves no keys.
 func IsClusterDown(err error) bool { return Is(err) && strings.Contains(err.Error(), "CLUSTERDOWN ") }
 
-// A Kind is a category of error reply.
+// A Kind says why a node rejected a command: its ACL, an unknown command or its current state.
 type Kind uint8
 
 const (

@@ -53,8 +53,8 @@ var managedRemedies = []struct{ prefix, remedy string }{
 	{"NOREPLICAS", "restore the node's replicas; if it never fails over, set min-replicas-to-write to 0"},
 }
 
-// ManagedRemedy is like [Remedy] for an error reply from a server that the user may
-// not be able to reconfigure directly.
+// ManagedRemedy returns a suggested fix for an error reply, or "", for a server that the user may be
+// unable to reconfigure. For OOM, MISCONF and NOREPLICAS, it names no command, unlike [Remedy].
 func ManagedRemedy(reply Error) string {
 	for _, r := range managedRemedies {
 		if strings.HasPrefix(reason.Of(reply.Error()), r.prefix) {
@@ -148,7 +148,8 @@ func Restore(commands ...string) string {
 	return "to enable " + commandNames(commands) + ", remove rename-command from the node's configuration and restart it, or bypass the proxy"
 }
 
-// Unblock is like [Restore] for a server that the user may not be able to reconfigure.
+// Unblock returns the suggested fix for commands that a managed server does not recognize: have the
+// block lifted, or use another server.
 func Unblock(commands ...string) string {
 	return "the server or its provider blocks " + commandNames(commands) + "; lift that if you can, or use another server" + SeeMoving
 }
