@@ -18,7 +18,7 @@ import (
 
 // An exclusion is the reason why a node cannot vote, with a suggested fix.
 type exclusion struct {
-	why, fix    string               // the reason, and the advice; fix is empty if none is known
+	why, fix    string               // why the node cannot vote, and the advice; fix is empty if none is known
 	quarantine  time.Duration        // remaining quarantine; 0 for other reasons
 	cause       node.QuarantineCause // cause of the quarantine, if any
 	needsMarker bool                 // the node has no valid marker, so its quarantine has not started yet
@@ -176,8 +176,8 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	return nil
 }
 
-// explainQuarantine returns the exclusion for a quarantined node. It is like quarantineExclusion,
-// but without Config.Strict it gives other advice if the node does not report its uptime.
+// explainQuarantine returns the exclusion for a quarantined node. It advises waiting or, if the node
+// hides its uptime and Config.Strict is not set, explains that every new client must wait.
 func (r Rules) explainQuarantine(a Answer, quarantined *node.QuarantineError) *exclusion {
 	b := quarantineExclusion(quarantined)
 	if p := a.peer(); p.UptimeUnknown && !r.Strict {

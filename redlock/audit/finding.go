@@ -108,7 +108,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 	}
 }
 
-// checkClusterSize adds a warning for a voter that may be one of several members of a cluster.
+// checkClusterSize warns if a voter hides its cluster's size, and so may serve only some keys.
 func (r Rules) checkClusterSize(a Answer, add addFunc) {
 	if p := a.peer(); p.ClusterNodes < 0 && (r.Anonymous || r.BestEffort) && !r.Strict && !r.OneSlot && p.Slot == 0 && p.RunID != "" && !p.Proxied {
 		add(Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))

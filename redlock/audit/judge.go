@@ -25,7 +25,7 @@ type Answer struct {
 	// Peer is the server as the audit's connection identified it. Judge decides from it whether the
 	// node may vote, as a Locker does. If Peer is nil, it is derived from Facts.
 	Peer      *node.Peer
-	Connected clock.Instant // when Peer was read
+	Connected clock.Instant // when the audit connected and read Peer; used to compare clocks
 
 	// Met reports whether the Locker's first attempt to connect to the node has ended, successfully
 	// or not. Until then, Judge derives any quarantine from Peer and Marker, as a new client would.

@@ -31,7 +31,8 @@ func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
 // follows under Config.Strict when two of the three shards fail over together.
 const shardFix = "use one slot of the cluster and two small servers as the three nodes, after stopping all clients" + rediserr.SeeMoving + rediserr.OrBestEffort
 
-// checkSharedMasters adds a finding for each hash slot that should move because it shares a master.
+// checkSharedMasters adds a finding for each node from redlock.FromShards that shares its master
+// with another, so that one failover affects both. The finding advises moving its hash slot.
 func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
 	// Visit voting nodes first, so that their hash slots stay: a move starts a quarantine.
 	staying := map[string]int{} // hash slot by master

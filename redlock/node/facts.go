@@ -12,7 +12,7 @@ type Facts struct {
 
 	// RunID identifies the server process. It changes with each restart.
 	RunID string `json:"-"`
-	// ReplicationID is the same as [Peer.ReplicationID].
+	// ReplicationID identifies the data set of a promoted master, as [Peer.ReplicationID] does.
 	ReplicationID string `json:"-"`
 	// UptimeS is the server's uptime in seconds, measured by its wall clock.
 	UptimeS int64 `json:"uptime_s"`
@@ -78,14 +78,15 @@ type Facts struct {
 	// notification channels or to the flag key of Config.Fair. They are tested only
 	// with that setting, and the channels only if PUBLISH or SUBSCRIBE is allowed.
 	RefusedChannel bool `json:"refused_channel,omitempty"`
-	RefusedFlag    bool `json:"refused_flag,omitempty"` // the key that shows whether any lock has waiters is denied
+	RefusedFlag    bool `json:"refused_flag,omitempty"` // the ACL denies the key that shows whether any lock has waiters
 
 	// ClusterShards is the number of masters that serve hash slots in the node's cluster.
 	ClusterShards int `json:"cluster_shards,omitempty"`
 	// Slot is the hash slot of a node from redlock.FromShards, and zero for other nodes.
 	Slot   int    `json:"slot,omitempty"`
-	Master string `json:"master,omitempty"` // address of the server that has Slot
-	// FullCoverage is the setting cluster-require-full-coverage on Master: "yes" or "no".
+	Master string `json:"master,omitempty"` // for a node from FromShards, the address of its hash slot's master
+	// FullCoverage is the setting cluster-require-full-coverage of a node from redlock.FromShards:
+	// "yes" if the whole cluster stops while any hash slot has no master, "no", or empty if unknown.
 	FullCoverage string `json:"full_coverage,omitempty"`
 }
 

@@ -30,7 +30,7 @@ type FairNode interface {
 	CanQueue() bool
 }
 
-// A FairConn is a connection of a [FairNode].
+// A FairConn is a connection of a [FairNode]. It can receive the notifications of fair queues.
 type FairConn interface {
 	Conn
 
@@ -69,14 +69,14 @@ var ErrTooManyReaders = errors.New("redlock: too many readers (the limit is 256 
 
 // A Waiter is a call that waits in a key's fair queue.
 type Waiter struct {
-	// ID is the channel on which the waiter is notified, a period, and a number.
+	// ID identifies the waiter. It consists of its notification channel, a period and a number.
 	ID string
 	// Name is the waiter's Config.Name.
 	Name string
 	// Ticket is the sort key that determines the waiter's position in the fair queue. Unless Fixed
 	// is set, the node raises a new waiter's ticket above all others, and keeps a known waiter's.
 	Ticket int64
-	Fixed  bool // the node must store Ticket as it is
+	Fixed  bool // the node must store Ticket as given, instead of choosing the waiter's position
 	// Listens reports that the waiter's client has subscribed to its notifications on this node.
 	Listens bool
 }
@@ -95,7 +95,7 @@ type ListedReader struct {
 
 // A ListedWaiter is an entry of a fair queue in a [Listing].
 type ListedWaiter struct {
-	ID, Name string // as in Waiter
+	ID, Name string // the waiter's Waiter.ID, and the Config.Name of its client
 	Shared   bool   // it waits for a shared lease
 }
 

@@ -13,13 +13,13 @@ type Marker struct {
 	TTL int64
 }
 
-// MarkerNode is an optional interface of a [Node]. Config.Strict requires it.
+// MarkerNode is an optional interface of a [Node], for storing a [Marker]. Config.Strict needs it.
 type MarkerNode interface {
 	// CanMark reports whether the node's connections implement [MarkerConn].
 	CanMark() bool
 }
 
-// A MarkerConn is a connection of a [MarkerNode].
+// A MarkerConn is a connection that can also write a [Marker], and read its TTL after a batch.
 type MarkerConn interface {
 	Conn
 

@@ -161,7 +161,8 @@ const (
 	OpSwap
 )
 
-// Swapper is an optional interface of a [Node]. Locker.TakeOver requires it.
+// Swapper is an optional interface of a [Node] that can replace the lock token in a held key.
+// Locker.TakeOver requires it.
 type Swapper interface {
 	// CanSwap reports whether the node's connections support [OpSwap].
 	CanSwap() bool
@@ -216,7 +217,7 @@ type Op struct {
 
 	Reply Reply // result of the operation, set by Conn.Send
 
-	Previous Token // the token that OpSwap replaces
+	Previous Token // the lock token that the key must hold for OpSwap to replace it with Token
 
 	// Waiter, if not nil, makes OpAcquire first insert or refresh the waiter's entry in the fair
 	// queue. If no waiter goes first, the node deletes a reservation; otherwise it advances the

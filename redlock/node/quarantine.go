@@ -13,7 +13,7 @@ type QuarantineError struct {
 	Why    string        // cause of the quarantine, such as "restarted 3s ago"
 	MaxTTL time.Duration // longest TTL that a lost key could have had
 
-	Cause  QuarantineCause // category of Why
+	Cause  QuarantineCause // kind of event that started the quarantine, such as CauseRestart
 	Advice string          // what to do, which is usually to wait; may be empty
 }
 
