@@ -64,7 +64,8 @@ func undecidedError(err error) error {
 	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
 }
 
-// leaseVotes converts votes for split.Judge. It keeps a holder only if that is a lease.
+// leaseVotes converts the votes of a failed claim for split.Judge, which decides whether to retry.
+// It keeps the holder in a denial only if that is a lease, and not another program's value.
 func leaseVotes(votes []redlock.Vote) split.Observations {
 	result := make(split.Observations, len(votes))
 	for i, v := range votes {

@@ -21,19 +21,19 @@ var ErrSkipped = errors.New("jobs: skipped")
 
 // A job holds the arguments of Once or Ensure.
 type job struct {
-	locker       *redlock.Locker                    // has no wait limit, which applies to the call, not each step
-	access       lockaccess.Access[*redlock.Locker] // internals of locker
-	callerAccess lockaccess.Access[*redlock.Locker] // internals of the caller's Locker, which has the wait limit
+	locker       *redlock.Locker                    // the caller's, minus the wait limit, which covers the whole call
+	access       lockaccess.Access[*redlock.Locker] // internal methods of locker, as for its clock and job records
+	callerAccess lockaccess.Access[*redlock.Locker] // internal methods of the caller's Locker, which has the wait limit
 	key          string                             // key of the job's lock
 	hold         time.Duration                      // the hold of Once, or the period of Ensure
 	fn           lockedFunc                         // the caller's function, which does the work
-	call         *jobcall.Call                      // state that all tries for one tick share
+	call         *jobcall.Call                      // the call's start, and the locks and records that it abandoned
 }
 
 // A lockedFunc is a function that runs while its lease holds a lock.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// newJob returns a job whose field call is not yet set, or an error if key or fn is invalid.
+// newJob returns a job for Once or Ensure, which set j.call, or an error if key or fn is invalid.
 func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
 	switch {
 	case key == "":
@@ -47,7 +47,7 @@ func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFun
 	return j, j.access.CheckKey(key)
 }
 
-// checkHold returns an error if d, the named argument, is out of range.
+// checkHold returns an error unless d, the hold or period called name, is from 100 ms to 32 days.
 func checkHold(name string, d time.Duration) error {
 	if d < jobrecord.MinHold || d > jobrecord.MaxHold {
 		return fmt.Errorf("jobs: %s is %v: must be between 100ms and 32 days%.0w", name, d, redlock.ErrInvalid)
@@ -126,7 +126,7 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist b
 // newRecord returns a record of a start or success, with a random ID and j's hold.
 func (j *job) newRecord() jobrecord.Record { return jobrecord.Record{ID: rand.Text(), Hold: j.hold} }
 
-// writeRecord replaces the record in the key j.key+suffix with a new one, whatever its content.
+// writeRecord records a start or success now, in the key j.key+suffix. It replaces any older record.
 func (j *job) writeRecord(ctx context.Context, suffix string) error {
 	reading, err := j.access.ReadRecord(ctx, j.key, suffix)
 	if err != nil {
@@ -135,7 +135,7 @@ func (j *job) writeRecord(ctx context.Context, suffix string) error {
 	return reading.Replace(ctx, j.newRecord())
 }
 
-// skipError returns the error for a tick that another call has run.
+// skipError returns ErrSkipped, with reason and ErrHeld, for a job that is left to another call.
 func (j *job) skipError(reason string) error {
 	return fmt.Errorf("%w: %s%.0w", ErrSkipped, reason, j.access.HeldError(j.claimKey()))
 }

@@ -77,8 +77,8 @@ func (j *job) tickPause(n int) time.Duration {
 	return max(j.access.Backoff(n), time.Duration(min(n, 20))*25*time.Millisecond)
 }
 
-// tryTick is the tryFunc of Once: it checks the record, takes the claim and then the job's lock,
-// records the start and runs the job.
+// tryTick makes one attempt for Once: it checks the record, takes the claim and then the job's lock,
+// records the start and runs the job. wait is ctx with the Locker's wait limit.
 func (j *job) tryTick(ctx, wait context.Context) error {
 	// Read the record and claim the tick first, so that only the claim's winner tries the lock.
 	// Otherwise a delayed host could take the lock only to find that its tick has run, and block the
