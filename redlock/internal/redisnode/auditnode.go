@@ -27,7 +27,7 @@ func ForAudits(n node.Node, fenced bool) node.Node {
 	return n
 }
 
-// forAudits implements [ForAudits] for a Redis node.
+// forAudits returns an auditNode copy of n. If fenced is set, it also tests what fencing tokens need.
 func (n *redisNode) forAudits(fenced bool) node.Node {
 	a := &auditNode{redisNode: *n, fenced: fenced}
 	a.opts.DisableIdentity = true // CLIENT SETINFO is often denied, and unknown before Redis 7.2
@@ -45,7 +45,7 @@ type auditNode struct {
 	testedAt clock.Instant // when all commands were last tested
 }
 
-// Connect implements [node.Node].
+// Connect opens a connection whose Facts method skips the optional commands that n has seen rejected.
 func (n *auditNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	c, err := n.redisNode.Connect(ctx, limit)
 	if err != nil {
@@ -54,7 +54,7 @@ func (n *auditNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 	return auditConn{c.(*redisConn), n}, nil
 }
 
-// An auditConn is a connection of an auditNode.
+// An auditConn is a connection whose Facts also tries the scripts, and remembers rejected commands.
 type auditConn struct {
 	*redisConn
 	node *auditNode // the node that opened the connection

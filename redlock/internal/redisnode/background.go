@@ -8,7 +8,7 @@ import (
 // A background runs the watches of one connection. Its zero value has none.
 type background struct {
 	watches []func(context.Context) // each runs in its own goroutine after start
-	once    sync.Once               // used by whichever of start and stop is called first
+	once    sync.Once               // starts the watches at most once, and never after stop
 	running sync.WaitGroup          // counts the running watches
 	ctx     context.Context         // the watches' context; set by start, and done after stop
 	cancel  context.CancelFunc      // stops the watches; set within once

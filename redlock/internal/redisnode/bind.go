@@ -17,11 +17,11 @@ type Binding struct {
 	Index     int           // position of the node in the Locker's list
 	KeyPrefix string        // Config.KeyPrefix, which starts every key
 	FlagKey   string        // a key whose absence tells releases that no fair queue has waiters; may be empty
-	OneSlot   bool          // Config.KeyPrefix has a hash tag
+	OneSlot   bool          // Config.KeyPrefix has a hash tag, which keeps all keys in one cluster slot
 	Mode      lockmode.Mode // whether Config.Strict or Config.BestEffort is set
 
-	AllowUnidentified bool          // Config.AllowUnidentified
-	NodeTimeout       time.Duration // Config.NodeTimeout; zero for the default
+	AllowUnidentified bool          // nodes may vote although they hide their identity or eviction policy
+	NodeTimeout       time.Duration // Config.NodeTimeout or zero; a batch waits up to 1/4 of it for a login check
 }
 
 // Bind returns a copy of n that is configured for the Locker that b describes, or an error if that
@@ -36,7 +36,7 @@ func Bind(n node.Node, b Binding) (node.Node, error) {
 	return n, nil
 }
 
-// bind implements [Bind] for a Redis node.
+// bind returns a copy of n configured for the Locker that b describes, or why that cannot use n.
 func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
 	bound.keys.prefix = b.KeyPrefix

@@ -62,6 +62,7 @@ func clientFix(c redis.UniversalClient) string {
 	return "; for a wrapper, pass the client inside it, and move any prefix that it adds to Config.KeyPrefix"
 }
 
+// A dialFunc opens a socket. It is the type of redis.Options.Dialer.
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
 // sentinelDialer returns a dialer for the master of the Sentinel client that has opts.
@@ -106,9 +107,9 @@ func explainClientError(err error) error {
 	return singleLineError{text + " (" + fix + ")", err}
 }
 
-// A singleLineError replaces the text of an error.
+// A singleLineError wraps a go-redis error that may have many lines, and gives it a one-line text.
 type singleLineError struct {
-	text string // the result of Error
+	text string // the first line of the original error, followed by any advice
 	err  error  // the original error
 }
 

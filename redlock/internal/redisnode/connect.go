@@ -40,10 +40,11 @@ func (e connectError) Is(target error) bool {
 	return target != context.DeadlineExceeded && target != context.Canceled && errors.Is(e.error, target)
 }
 
+// As lets errors.As search the wrapped error, because e has no Unwrap method.
 func (e connectError) As(target any) bool { return errors.As(e.error, target) }
 
-// connectOrAbandon is like connect, but returns shortly after ctx is done even if a user-supplied
-// callback is still blocked. A connection that completes later is closed.
+// connectOrAbandon connects to the current master, but returns shortly after ctx is done even if a
+// user-supplied callback is still blocked. A connection that completes later is closed.
 func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	type result struct {
 		conn *redisConn

@@ -33,7 +33,7 @@ var dryRunWrapper = sync.OnceValues(func() (before, after string) {
 
 // A dryRun describes calls of a script that change no key. See dryrun.lua.
 type dryRun struct {
-	name   string   // key in node.Facts.RefusedScripts
+	name   string   // the script's name, under which node.Facts.RefusedScripts reports its failure
 	source string   // the script's Lua source
 	keys   []string // the script's KEYS
 	values []any    // for each key, the value that the script sees in it, or "" for none

@@ -17,13 +17,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Facts implements [node.Conn].
+// Facts queries the server's settings, state and clock, and tests permissions on the unused key.
 func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
 	return c.queryFacts(ctx, c.keys.tagKey(key), clk, nil)
 }
 
-// queryFacts implements Facts, but reports the commands in known as rejected without sending them.
-// key must already have a shard's hash tag.
+// queryFacts queries the server's settings, state and clock, and tests permissions on key, which must
+// have any shard's hash tag. It reports the commands in known as rejected without sending them.
 func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
 	c.clientMu.Lock()
 	defer c.clientMu.Unlock()

@@ -98,8 +98,7 @@ func (c *redisConn) appendFairCall(b []byte, cmd command, action string, sendSou
 }
 
 // readQueued reads the two replies to an exclusive acquire: fair.lua's, with the waiter's position,
-// and the acquire's own. The lock does not depend on the fair queue, so it ignores the script's
-// error.
+// and the acquire's own. It ignores the script's error, as the lock does not depend on the queue.
 func (c *redisConn) readQueued(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	v, err := r.readReply()
@@ -122,7 +121,7 @@ func (c *redisConn) readQueued(cmd command, sent dialect) (errReply, err error) 
 	return errReply, err
 }
 
-// readPosition reads a waiter's Ticket and Ahead, which start fair.lua's reply to an acquire.
+// readPosition reads a waiter's ticket and the number of waiters ahead of it from fair.lua's reply.
 func (r *respReader) readPosition() (node.Reply, error) {
 	var numbers [2]int64
 	for i := range numbers {
@@ -138,7 +137,7 @@ func (r *respReader) readPosition() (node.Reply, error) {
 	return node.Reply{Ticket: numbers[0], Ahead: int32(min(numbers[1], node.MaxWaiters))}, nil
 }
 
-// readSharedAcquire reads the three elements of the reply to a shared acquire.
+// readSharedAcquire sets op.Reply from a reader's acquire reply: ticket, waiters ahead and result.
 func (r *respReader) readSharedAcquire(op *node.Op) error {
 	position, err := r.readPosition()
 	if err != nil {
@@ -163,7 +162,8 @@ func (r *respReader) readSharedAcquire(op *node.Op) error {
 	return r.skipElements(v)
 }
 
-// parseHolder returns the Reply.Holder of op for the value that it found in the key.
+// parseHolder returns the holder to report for the value that op found in its key: node.Readers for a
+// list of readers, "" for a waiter's reservation unless op is an acquire, and otherwise the value.
 func parseHolder(op *node.Op, value []byte) node.Token {
 	switch {
 	case bytes.HasPrefix(value, []byte(roster.ReadersHeader)):

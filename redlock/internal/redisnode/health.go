@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// healthCommand returns the command of a health check.
+// healthCommand returns the command of a health check: INFO replication, or PING without a run ID.
 func (c *redisConn) healthCommand() []string {
 	if c.peer.RunID == "" {
 		return []string{"ping"}
@@ -31,7 +31,8 @@ func (c *redisConn) Nudge(context.Context) error {
 	})
 }
 
-// checkHealth runs the health check of an idle connection.
+// checkHealth checks that an idle connection's server is alive with its role unchanged, and sends the
+// marker probe last unless that is nil. If PING is denied, it starts a login check if one is due.
 func (c *redisConn) checkHealth(last *probe) error {
 	denied, err := c.ping(last)
 	if err == nil && denied {

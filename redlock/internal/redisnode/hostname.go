@@ -102,7 +102,7 @@ type hostWatch struct {
 
 	// Only run uses the fields below.
 	reported         bool         // onFailedMove has been called for the current move
-	resolvedToServer bool         // DNS has returned the server's address, so that is not a tunnel's
+	resolvedToServer bool         // host once resolved to conn's peer, which is thus not a tunnel
 	serverAddrs      []netip.Addr // addresses of conn's server, starting with the one that conn uses
 }
 
@@ -216,7 +216,7 @@ func hasOwnRunID(p node.Peer) bool { return p.RunID != "" && !p.Proxied }
 // A movedError ends a connection whose host name leads elsewhere.
 type movedError struct {
 	host     string     // the name that has moved
-	from, to netip.Addr // the connection's address, and the one that the name leads to now
+	from, to netip.Addr // from is the connection's address; to is where the name leads now
 	replaced bool       // run IDs prove that the new address leads to another server
 }
 

@@ -49,6 +49,7 @@ func rejectsLogin(err error) bool {
 // aclDenial matches any denial by an ACL, also of a command in a script.
 var aclDenial = regexp.MustCompile(`^NOPERM |ACL failure in script|user executing the script can't`)
 
+// isACLDenial reports whether err is any denial by an ACL, also of a command within a script.
 func isACLDenial(err error) bool { return aclDenial.MatchString(err.Error()) }
 
 // defaultLoginWait is loginChecks.wait by default. It is too short to make a reply overdue.
@@ -169,8 +170,8 @@ func (c *redisConn) tryOwnLogin(key string) (denial error) {
 }
 
 // denialSeemsUnintended reports whether an ACL's denial of key is a reason to try a new login,
-// although c's own still works. That requires c to be unproven. A user that lacks key, but may set
-// all recently granted keys, is taken to be limited on purpose.
+// although c's own still works. c must be unproven: its user may be new and has released no lock. A
+// user that lacks key, but may set all recently granted keys, is taken to be limited on purpose.
 func (c *redisConn) denialSeemsUnintended(key string, w writeHistory) bool {
 	if key == "" || len(w.keys) == 0 || !c.login.unproven.Load() {
 		return false

@@ -12,7 +12,7 @@ import (
 
 // A loginHistory is what a node remembers across connections to check their logins.
 type loginHistory struct {
-	userMayChange atomic.Bool // a new connection may get another user, and so starts as unproven
+	userMayChange atomic.Bool // a new connection may get another user, so its ACL denials prompt login checks
 
 	mu     sync.Mutex   // guards writes
 	writes writeHistory // recent operations on any of the node's connections
@@ -39,13 +39,14 @@ func (r *recentKeys) add(key string) {
 	}
 }
 
+// snapshot returns a copy of the record of the node's recent writes.
 func (h *loginHistory) snapshot() writeHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.writes
 }
 
-// record adds batch and its results to l.history. A granted release clears l.unproven.
+// record adds batch's writes to l.history. A granted release proves the login, and clears l.unproven.
 func (l *loginChecks) record(batch []*node.Op) {
 	l.history.mu.Lock()
 	defer l.history.mu.Unlock()

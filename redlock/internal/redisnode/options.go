@@ -30,7 +30,8 @@ var CopiedOptions = map[string]bool{
 	"ClientSideCacheInvalidationBatchWindow": false, "CommandMetadata": false, "OTelRecorder": false,
 }
 
-// connOptions returns the options for a node's connections.
+// connOptions returns the options for a node's connections: the fields of opts that [CopiedOptions]
+// marks, with defaults filled in, for a client with one connection that never retries a command.
 func connOptions(opts *redis.Options) redis.Options {
 	o := redis.Options{
 		// Operations are ordered only within a single connection.

@@ -31,8 +31,8 @@ func mayHideShards(info map[string]string, infoErr, idErr error, tagged bool) bo
 	return proxied || isUnsupported(idErr)
 }
 
-// isUnsupported reports whether err rejects a command for a reason other than an ACL, which
-// is no sign of a proxy.
+// isUnsupported reports whether err is an error other than an ACL's denial of the command. Such a
+// rejection suggests a proxy, whereas a denial does not.
 func isUnsupported(err error) bool { return err != nil && rediserr.Of(err) != rediserr.Command }
 
 // isClusterProxy reports whether info comes from a proxy that serves the keys of a whole

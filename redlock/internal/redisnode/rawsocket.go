@@ -29,7 +29,7 @@ type rawSocket struct {
 	raw  syscall.RawConn // access to conn's file descriptor
 	sent func()          // called once writeAndWait has written a whole pipeline
 
-	write, read func(fd uintptr) bool // the methods tryWrite and tryRead, bound once
+	write, read func(fd uintptr) bool // callbacks for RawConn: tryWrite and tryRead, each allocated once
 
 	buf []byte // the part of the current call's buffer that remains to be transferred
 	err error  // the current call's error

@@ -1,14 +1,17 @@
 // Package redisnode implements [node.Node] for Redis and Valkey servers. It encodes lock operations
 // as commands and interprets the replies; other packages queue operations and count votes. A
-// connection uses one socket and never reconnects. Its operations run in order, and any uncertain
-// reply is reported as Unknown. A key is created only if it does not exist, and the scripts extend or
-// delete it only if it holds the caller's token. Read conn.go and send.go first.
+// connection uses one socket and never reconnects. Its operations run in order, except that those
+// rejected for their encoding are resent later. Any uncertain reply is reported as Unknown. An
+// exclusive acquire sets its key only if that does not exist, and the scripts extend, replace or
+// release a lease only if given its lock token. Read conn.go and send.go first.
 //
 //   - A pipeline is the commands of one write, usually an encoded batch of operations.
 //   - A dialect selects the encoding of operations that a server accepts.
 //   - A group is a node whose master can be replaced, through Sentinel or Cluster.
 //   - A directory is the sentinels or cluster members that know the address of a group's master.
 //   - A shard is one of three nodes in the same cluster, each with its own hash slot.
+//   - The marker is a key whose TTL shows a Strict Locker whether the server has lost data.
+//   - A login check tests, after a denial, whether a new connection's user would have more rights.
 //   - A watch is a goroutine of one connection, which Close waits for. It follows the host name
 //     (hostname.go), tracks a cluster's members (memberwatch.go) or checks the login (login.go).
 //
@@ -42,6 +45,7 @@ func New(opts *redis.Options) node.Node {
 	return newNode(opts)
 }
 
+// newNode returns an unconnected node with the connection settings in opts.
 func newNode(opts *redis.Options) *redisNode {
 	n := &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects), contact: new(redisaddr.Contact)}
 	n.logins = new(loginHistory)
@@ -51,22 +55,22 @@ func newNode(opts *redis.Options) *redisNode {
 	return n
 }
 
-// redisNode is a Redis master.
+// A redisNode is the [node.Node] for one Redis master. It holds the settings for connecting to it.
 type redisNode struct {
-	opts       redis.Options      // for connections; the result of connOptions
+	opts       redis.Options      // go-redis options for new connections, as filtered by connOptions
 	connecting chan struct{}      // semaphore that limits unfinished connection attempts
 	contact    *redisaddr.Contact // which servers have ever replied; shared with copies of the node
 	logins     *loginHistory      // recent writes, for login checks; each result of Bind has its own
-	mode       lockmode.Mode      // the Locker's mode; set by Bind
+	mode       lockmode.Mode      // whether the Locker has Config.Strict or Config.BestEffort; set by Bind
 	loginWait  time.Duration      // how long a denied batch may wait for a login check; set by Bind
-	flagKey    string             // Binding.FlagKey, with a shard's hash tag; set by Bind
+	flagKey    string             // key that exists while a fair queue has waiters, with any shard's tag; set by Bind
 	miniredis  miniredisCheck     // recognizes miniredis; set by Bind, and copied to each connection
 	keys       keyspace           // maps the Locker's keys to the node's; its prefix is set by Bind
 	discovery  string             // how the master is found: viaSentinel, viaCluster or ""
 	group                         // how a replaced master is followed; zero if New created the node
 
-	onClusterInfo func(fields map[string]string) // set by OnClusterInfo; may be nil
-	onFailedMove  func(error)                    // set by OnFailedMove; may be nil
+	onClusterInfo func(fields map[string]string) // receives a handshake's CLUSTER INFO fields; may be nil
+	onFailedMove  func(error)                    // told why a moved host name cannot be followed; may be nil
 }
 
 // OnClusterInfo makes each handshake with a server in cluster mode call observe with the

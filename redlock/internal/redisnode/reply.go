@@ -29,7 +29,8 @@ func (c *redisConn) read(cmd command, sent dialect) (errReply, err error) {
 	return c.readCommand(cmd, sent)
 }
 
-// readCommand is like read, but does not expect the reply to a preceding call of fair.lua.
+// readCommand reads the reply to cmd, after any to a preceding call of fair.lua, and sets each Reply.
+// errReply is an error reply to the command as a whole. err is an I/O or protocol error.
 func (c *redisConn) readCommand(cmd command, sent dialect) (errReply, err error) {
 	r := &c.socket.values
 	if isSet(cmd[0]) && !sent.separateGet && r.skipNull() {
@@ -102,7 +103,7 @@ func (c *redisConn) setHadNoEffect(errReply error) bool {
 // Redis 7, or that Predixy has not forwarded.
 var rejectedSet = regexp.MustCompile(`^(NOPERM |ERR syntax error|ERR no server )`)
 
-// setReply interprets the reply to a SET.
+// setReply converts v or errReply, the reply to op's SET command, into a vote on the acquire.
 func (c *redisConn) setReply(op *node.Op, v value, errReply error, separateGet bool) node.Reply {
 	switch {
 	case errReply != nil && redis.HasErrorPrefix(errReply, "WRONGTYPE"): // the key exists but is not a lock

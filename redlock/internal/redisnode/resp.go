@@ -38,9 +38,9 @@ func appendBulkInt(b []byte, n int64) []byte {
 
 // A value is a RESP scalar, or the header of an aggregate such as an array.
 type value struct {
-	kind valueKind
-	n    int64  // the integer, or the number of elements
-	text []byte // a string's or error's contents; valid until the next read
+	kind valueKind // which RESP type the value has
+	n    int64     // the integer, or the number of elements
+	text []byte    // a string's or error's contents; valid until the next read
 }
 
 // isError reports whether v is an error reply that starts with prefix.
@@ -48,6 +48,7 @@ func (v value) isError(prefix string) bool {
 	return v.kind == valueError && bytes.HasPrefix(v.text, []byte(prefix))
 }
 
+// A valueKind classifies a RESP value: null, string, integer, error, array and so on.
 type valueKind uint8
 
 const (
@@ -251,6 +252,7 @@ func (r *respReader) readBulk(n int) ([]byte, error) {
 	return text, nil
 }
 
+// appendCommand appends a command and its arguments to b, as a RESP array of bulk strings.
 func appendCommand(b []byte, words ...string) []byte {
 	b = appendArrayHeader(b, len(words))
 	for _, word := range words {

@@ -32,12 +32,15 @@ var (
 	}
 )
 
-// CanSwap implements node.Swapper. Redis nodes always support OpSwap.
+// CanSwap implements [node.Swapper]. Redis nodes can always replace a lock token with OpSwap.
 func (*redisNode) CanSwap() bool { return true }
 
 // A Script holds the source of a Lua script and its SHA-1 digest for EVALSHA.
-type Script struct{ Source, Sum string }
+type Script struct {
+	Source, Sum string // Source is the Lua code; Sum is its SHA-1 digest in hex
+}
 
+// newScript returns the Script for Lua source, with its digest.
 func newScript(source string) Script {
 	return Script{source, redis.NewScript(source).Hash()}
 }

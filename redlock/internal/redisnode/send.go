@@ -72,6 +72,7 @@ func (c *redisConn) resendsAfter(err error) bool {
 // because the lane resends an operation whose error matches the connection's under errors.Is.
 type noResendError struct{ error }
 
+// As lets errors.As find the wrapped error reply, which stays hidden from errors.Is.
 func (e noResendError) As(target any) bool { return errors.As(e.error, target) }
 
 // With Config.BestEffort, CLUSTERDOWN ends a connection older than clusterDownMinAge, because its

@@ -59,6 +59,7 @@ func IsShard(n node.Node) bool {
 	return ok && r.isShard()
 }
 
+// isShard reports whether n is one of the three shards of a cluster.
 func (n *redisNode) isShard() bool { return n.keys.IsShard() }
 
 // A keyspace translates between the names that a Locker uses and those on a node. They
@@ -81,7 +82,7 @@ func (k keyspace) hasHashTag() bool { return k.IsShard() || keyname.HasHashTag(k
 // slotKey returns the marker's key, which is in the same hash slot as the locks. It need not exist.
 func (k keyspace) slotKey() string { return k.tagKey(k.prefix + keyname.Marker) }
 
-// tagChannel is like tagKey, for a Pub/Sub channel or a waiter's ID.
+// tagChannel returns a Pub/Sub channel or waiter's ID, with the hash tag inserted on a shard.
 func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
 
 // tagBatch returns a copy of batch whose keys and waiter IDs have the shard's hash tag.

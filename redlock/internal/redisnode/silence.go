@@ -12,12 +12,12 @@ import (
 // a server that is merely slow, or be late to give up on one that hangs.
 type silenceContext struct {
 	context.Context               // has the deadline of the whole connection attempt
-	silence, total  time.Duration // limits on the time without a reply, and on the whole attempt
-	done            chan struct{} // the result of Done
+	silence, total  time.Duration // silence limits the time without a reply; total, the whole attempt
+	done            chan struct{} // closed when the context times out or is canceled
 	timer           *time.Timer   // ends the context after silence; each reply resets it
 
 	mu          sync.Mutex // guards the fields below, and calls to timer
-	err         error      // the result of Err
+	err         error      // why the context ended; nil until then
 	lastReplyAt time.Time  // when a server last replied, or else when the attempt began
 }
 
@@ -48,10 +48,10 @@ func (c *silenceContext) end() {
 	}
 }
 
-// Done implements [context.Context].
+// Done returns a channel that is closed once c is canceled, or c.silence or c.total has passed.
 func (c *silenceContext) Done() <-chan struct{} { return c.done }
 
-// Err implements [context.Context].
+// Err returns nil until c is done, and then context.DeadlineExceeded or context.Canceled.
 func (c *silenceContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +61,7 @@ func (c *silenceContext) Err() error {
 // silenceKey is the context key under which a silenceContext returns itself.
 type silenceKey struct{}
 
-// Value implements [context.Context].
+// Value returns c itself for silenceKey, and otherwise the embedded context's value for key.
 func (c *silenceContext) Value(key any) any {
 	if key == (silenceKey{}) {
 		return c

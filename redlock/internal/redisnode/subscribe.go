@@ -16,8 +16,8 @@ import (
 // subscriberPing is how long a subscribed connection may be silent before it is tested.
 const subscriberPing = 5 * time.Second
 
-// Subscribe implements [node.FairConn]. It first tests PUBLISH, because waiters must not rely on
-// notifications that other clients with the same rights cannot send.
+// Subscribe subscribes c to the Pub/Sub channel. It first tests PUBLISH, because waiters must not
+// rely on notifications that other clients with the same rights cannot send.
 func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
 	// For a shard, connect only to its master. Any member accepts a subscription, but a master counts
 	// only its own subscribers.
@@ -43,6 +43,7 @@ func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
 	return err
 }
 
+// appendSubscribe appends a SUBSCRIBE command for c.channel to b.
 func (c *redisConn) appendSubscribe(b []byte) []byte {
 	return appendCommand(b, "subscribe", c.channel)
 }
@@ -50,8 +51,8 @@ func (c *redisConn) appendSubscribe(b []byte) []byte {
 // errNewCredentials ends a subscription, because a subscribed connection cannot authenticate again.
 var errNewCredentials = errors.New("credentials have changed")
 
-// Receive implements [node.FairConn]. It tests a silent connection by subscribing
-// again, which needs no further permission.
+// Receive waits for a message on c's channel, and returns its payload. It tests a silent connection
+// by subscribing again, which needs no further permission.
 func (c *redisConn) Receive() (string, error) {
 	for {
 		if c.credentials.take() != nil {
