@@ -174,7 +174,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 		err = c.socket.annotateError(c.identify(ctx, n.onClusterInfo))
 		if c.socket.replied {
 			n.contact.RecordAnswer(opts.Addr)
-		} else if _, separateGet := socket.(*net.TCPConn); separateGet {
+		} else if _, plainTCP := socket.(*net.TCPConn); plainTCP {
 			err = n.contact.ExplainTLS(err, opts)
 		}
 	}
