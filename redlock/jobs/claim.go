@@ -78,8 +78,9 @@ func leaseVotes(votes []redlock.Vote) split.Observations {
 }
 
 // checkQuarantinedClaim looks for another host's claim if quarantines caused outage, the failure to
-// read the record. It returns ErrSkipped if a majority has a claim that is not undone after a pause,
-// and otherwise outage. It cannot wait for the quarantine, which outlasts the claim.
+// read the record. It returns ErrSkipped if a majority has a claim, unless a second look shows that
+// the claim was undone. Otherwise it returns outage. It cannot wait for the quarantine, which
+// outlasts the claim.
 func (j *job) checkQuarantinedClaim(ctx context.Context, outage error) error {
 	failure, ok := errors.AsType[*redlock.AttemptError](outage)
 	if !ok || !slices.ContainsFunc(failure.Votes, func(v redlock.Vote) bool { return v.Quarantined > 0 }) {

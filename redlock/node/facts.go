@@ -12,7 +12,8 @@ type Facts struct {
 
 	// RunID identifies the server process. It changes with each restart.
 	RunID string `json:"-"`
-	// ReplicationID identifies the data set of a promoted master, as [Peer.ReplicationID] does.
+	// ReplicationID is the master_replid of a master that was promoted from a replica, or empty
+	// if the server shows no promotion. An audit uses it to tell a failover from a restart.
 	ReplicationID string `json:"-"`
 	// UptimeS is the server's uptime in seconds, measured by its wall clock.
 	UptimeS int64 `json:"uptime_s"`

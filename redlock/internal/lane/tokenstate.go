@@ -23,7 +23,7 @@ type TokenState struct {
 	confirmed *server // process that last granted an acquire, swap or extend; Restore clears it
 
 	ttl   time.Duration // longest TTL that the key may have been given on the node
-	since time.Duration // latest time at which the key's TTL may have started, ignoring requests in flight
+	since time.Duration // latest time at which the key's TTL may have started, unless a request runs later
 
 	retryAt time.Duration // when to send the next cleanup release
 

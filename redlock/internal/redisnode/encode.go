@@ -61,8 +61,9 @@ func (c *redisConn) appendBatch(b []byte, batch []*node.Op, d dialect) []byte {
 	return b
 }
 
-// mustAvoidResend reports whether a resend of op after NOSCRIPT would do harm, so that
-// the connection must load its script first. rest is the remainder of op's batch.
+// mustAvoidResend reports whether op's script must be sent in full on its first use, because a
+// resend after NOSCRIPT would do harm. That holds for every acquire and extension, and for a
+// release if rest, the remainder of its batch, has an acquire of any key.
 func mustAvoidResend(op *node.Op, rest []*node.Op) bool {
 	switch op.Kind {
 	case node.OpAcquire: // it would run after the operations that follow it

@@ -21,7 +21,7 @@ type loginHistory struct {
 // A writeHistory describes the recent operations that a node has been sent, other than inspections.
 type writeHistory struct {
 	keys        recentKeys // keys of recent operations, whether granted or not
-	granted     recentKeys // keys of recently granted operations
+	granted     recentKeys // keys on which the node recently voted yes; login checks test whether a user may set them
 	lastGranted string     // key of the latest granted operation
 	lastSent    time.Time  // when the latest operation completed, granted or not
 }
