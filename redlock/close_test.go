@@ -440,13 +440,13 @@ func queuedKeyCount(l *Locker) int {
 	return reflect.ValueOf(l.queue).Elem().FieldByName("entries").Len()
 }
 
-// laneBacklog returns a lane's backlog: the number of queued calls, of pending cleanup
-// releases, and of calls that are in flight or received no reply.
+// laneBacklog returns a lane's backlog: the number of queued requests, of pending cleanup
+// releases, and of requests that are in flight or received no reply.
 func laneBacklog(l *lane.Lane) (queued, due, open int) {
 	laneMutex(l).Lock()
 	defer laneMutex(l).Unlock()
 	v := reflect.ValueOf(l).Elem()
-	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("callsInFlight").Int()) + v.FieldByName("unanswered").Len()
+	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("requestsInFlight").Int()) + v.FieldByName("unanswered").Len()
 }
 
 // laneOf returns the lane of node i, which package round hides.
