@@ -57,8 +57,8 @@ type bufferedBody struct {
 
 func (*bufferedBody) Close() error { return nil }
 
-// rewindBody makes r.Body readable from the start, after a custom Operation or Fingerprint may have
-// read buffered. If that function has replaced r.Body, the replacement stays unless it is at EOF.
+// rewindBody lets the handler read the body from the start, after the user's Operation or Fingerprint function
+// may have read buffered. If that function has replaced r.Body, the replacement stays unless it is at EOF.
 func rewindBody(r *http.Request, buffered *bufferedBody) {
 	if r.Body != buffered && r.Body != nil {
 		rest := bufio.NewReader(r.Body)

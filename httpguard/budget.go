@@ -24,13 +24,13 @@ var normalizeBudget = semaphore.NewWeighted(budgetSize)
 // A reservation is one request body's share of normalizeBudget, the process-wide limit on how many
 // bytes are being normalized at once.
 type reservation struct {
-	bodySize int64 // size of the body as received
-	heavy    bool  // the body is a form or multipart, so its share is multiplied by heavyFactor
-	held     int64 // bytes of normalizeBudget acquired and not yet released
+	bodySize int64 // size of the body as received; a large body's share of the memory limit is scaled down
+	heavy    bool  // the body is a form or multipart, whose parsing needs heavyFactor times as much memory
+	held     int64 // bytes acquired from normalizeBudget, the process-wide memory limit, and not yet released
 }
 
-// reserve waits until r holds enough of normalizeBudget to normalize size bytes. To avoid deadlock,
-// it releases its current share while it waits, so call it before allocating.
+// reserve waits until r holds enough of the process-wide memory limit, normalizeBudget, to normalize size
+// bytes. To avoid deadlock, it releases its current share while it waits, so call it before allocating.
 func (r *reservation) reserve(size int64) {
 	if size <= freeSize {
 		return
@@ -51,7 +51,7 @@ func (r *reservation) reserve(size int64) {
 	}
 }
 
-// release returns r's share to normalizeBudget. It does nothing if r holds none.
+// release gives back r's share, if any, of the memory limit for normalizing, so that other requests can proceed.
 func (r *reservation) release() {
 	if r.held > 0 {
 		normalizeBudget.Release(r.held)

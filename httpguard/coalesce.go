@@ -12,11 +12,10 @@ import (
 // errHeldLocally rejects a duplicate of a submission that this process is handling.
 var errHeldLocally = fmt.Errorf("httpguard: duplicate submission in this process: %w", redlock.ErrHeld)
 
-// A lockAttempt is one attempt to lock a submission (a request that SubmitOnce guards). Concurrent
-// duplicates in this process share its result. Separate attempts would queue behind each other, and
-// the delay would make the Locker appear unavailable.
+// A lockAttempt is one attempt by SubmitOnce to lock a request. Concurrent duplicates in this process share its
+// result. Separate attempts would queue behind each other, and the delay would make the Locker appear unavailable.
 type lockAttempt struct {
-	done      chan struct{} // closed once admission is set
+	done      chan struct{} // closed when the attempt has ended, so that waiting duplicates can read its result
 	admission               // result for the waiting duplicates
 }
 
@@ -27,15 +26,15 @@ type admission struct {
 	until time.Time // if Refused, when the conflicting lease may expire
 }
 
-// attemptTable holds the open lock attempts of one SubmitOnce middleware. An
-// attempt is open while it is running or a localLease keeps it in the table.
+// attemptTable lets duplicate requests in this process share the lock attempts of one SubmitOnce middleware. An
+// attempt is open, and in the table, while it is running or a localLease keeps it there to reject duplicates.
 type attemptTable struct {
-	mu   sync.Mutex              // guards open
-	open map[string]*lockAttempt // the open attempts, by lock key
+	mu   sync.Mutex              // guards the map of attempts
+	open map[string]*lockAttempt // by lock key, the running or successful attempts whose result duplicates share
 }
 
-// loadOrCreate returns the open attempt for key. If there is none, it creates one,
-// which the caller must run.
+// loadOrCreate returns the lock attempt for key whose result a duplicate request can share. If
+// there is none, it creates one, which the caller must run.
 func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -47,7 +46,7 @@ func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created b
 	return attempt, true
 }
 
-// remove deletes attempt from the table, unless a newer attempt for key has replaced it.
+// remove stops new requests for key from sharing attempt's result. It leaves a newer attempt for key in place.
 func (t *attemptTable) remove(key string, attempt *lockAttempt) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,8 +55,8 @@ func (t *attemptTable) remove(key string, attempt *lockAttempt) {
 	}
 }
 
-// admit decides whether the submission identified by key may proceed. If so, it
-// also returns a lease, which may be local to this process.
+// admit decides whether a request may run, by locking key or by sharing the result of a duplicate's attempt
+// to do so. If the request may run, admit also returns a lease, which may be local to this process.
 func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
 	for {
 		attempt, created := s.attempts.loadOrCreate(key)
@@ -117,8 +116,8 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 	return adm, nil
 }
 
-// combinedLease pairs a distributed lease with a local one, which remains in effect
-// if the distributed lease is lost.
+// combinedLease pairs the Locker's lease with a local one, which keeps rejecting duplicates in this
+// process if the Locker's lease is lost while the handler runs.
 type combinedLease struct {
 	lease Lease       // the distributed lease, which rejects duplicates in all instances
 	local *localLease // rejects duplicates in this process only
@@ -139,12 +138,12 @@ func (l *combinedLease) Release(ctx context.Context) error {
 // localLease keeps a finished lockAttempt in the attemptTable, so that this
 // process rejects duplicates even while the Locker is unavailable.
 type localLease struct {
-	end   func()      // removes the attempt from the attemptTable
-	timer *time.Timer // calls end when the lease expires
+	end   func()      // stops rejecting duplicates in this process, by removing the lock attempt from its table
+	timer *time.Timer // ends the rejection of duplicates in this process when the lease expires
 }
 
 // newLocalLease returns a lease that makes this process reject duplicates of key, by keeping
-// attempt in s.attempts. It expires after s.TTL plus s.margin.
+// attempt in s.attempts. It expires after the same time as a lease from the Locker.
 func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
 	end := func() { s.attempts.remove(key, attempt) }
 	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}

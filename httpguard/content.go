@@ -29,8 +29,8 @@ type content struct {
 	// body may be equivalent even though its bytes differ.
 	opaque bool
 
-	// truncatable reports that the body exceeds the decompression limit, and that older versions
-	// may have fingerprinted a prefix of the output. See normalization.truncate.
+	// truncatable reports that the body exceeds the decompression limit, and that older versions may have
+	// fingerprinted a prefix of the output. That fingerprint must be computed too; see normalization.truncate.
 	truncatable bool
 }
 
@@ -43,7 +43,7 @@ type normalizer struct {
 // A normalization is the state of normalizing one request body.
 type normalization struct {
 	normalizer
-	memory reservation // this body's share of normalizeBudget, which limits memory use
+	memory reservation // this body's share of the process-wide limit on memory for normalizing
 
 	// truncate reproduces a bug of older versions, to match their records: if the decompressor has
 	// consumed all input on reaching the size limit, the rest of its output is ignored.
@@ -54,8 +54,8 @@ type normalization struct {
 // because stores already hold records of requests nested that deeply.
 const minJSONDepth = 64
 
-// normalize returns the content of a body with the given type and encoding. It
-// returns a [*fingerprint.InputError] for JSON that fails strict parsing.
+// normalize returns the form of body that fingerprints cover, given its Content-Type and
+// Content-Encoding. It returns a [*fingerprint.InputError] for JSON that fails strict parsing.
 func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
 	return (&normalization{normalizer: n}).run(contentType, encoding, body)
 }
@@ -138,7 +138,7 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 	return c, nil
 }
 
-// normalizeDecompressed returns the content of a decompressed body. JSON that fails strict parsing
+// normalizeDecompressed normalizes a body that has been decompressed. JSON that fails strict parsing
 // is no error here: it is compared byte for byte, and the handler decides whether to reject it.
 func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalizeContent(contentType, "", plain)

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// decompressStatus is the outcome of decompress.
+// decompressStatus says whether a request body could be decompressed, and if not, why.
 type decompressStatus uint8
 
 const (
@@ -68,7 +68,7 @@ func (n *normalization) decompress(encoding string, body []byte) ([]byte, decomp
 	return body, decompressed
 }
 
-// newDecompressor returns a reader that decodes in. On success, the status is decompressed.
+// newDecompressor returns a reader that decodes gzip or deflate input, or a status that says why it cannot.
 func newDecompressor(coding string, in *bytes.Reader) (out io.Reader, status decompressStatus) {
 	var err error
 	switch coding {

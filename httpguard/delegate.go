@@ -11,20 +11,22 @@ import (
 // whether the request still needs SubmitOnce's lock.
 type delegation struct {
 	once     *submitOnce   // the outer SubmitOnce that left the request to Idempotent, or nil
-	original *http.Request // the request as that SubmitOnce received it
+	original *http.Request // the request as an outer SubmitOnce saw it, to build the lock key if Idempotent declines
 
 	declined bool // an outer Idempotent does not guard the method, so SubmitOnce must lock
 }
 
-type delegationKey struct{} // the context key of a delegation
+// delegationKey is the context key under which SubmitOnce and Idempotent tell each other who guards a request.
+type delegationKey struct{}
 
-// delegationOf returns the delegation in r's context, or the zero value.
+// delegationOf returns what an outer SubmitOnce or Idempotent noted in r's context about leaving r
+// for the other to guard. It returns the zero value if neither did.
 func delegationOf(r *http.Request) delegation {
 	d, _ := r.Context().Value(delegationKey{}).(delegation)
 	return d
 }
 
-// withDelegation returns a copy of r whose context carries d, for the inner middleware to read.
+// withDelegation returns a copy of r that carries d, which tells an inner SubmitOnce or Idempotent who guards r.
 func withDelegation(r *http.Request, d delegation) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), delegationKey{}, d))
 }

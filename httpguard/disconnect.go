@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// A graceContext is like its parent, but delays the cancellation that a client's disconnect causes.
-// It is not derived from context.WithoutCancel, which would lose the parent's cause.
+// A graceContext ignores a client's disconnect until a fixed time after the context's creation. SubmitOnce
+// gives it to the handler, because browsers cancel the first request of a double click and the lock
+// rejects the second. It is not derived from context.WithoutCancel, which would lose the parent's cause.
 type graceContext struct {
 	context.Context
-	done chan struct{} // closed when the parent is done and any delay has passed
+	done chan struct{} // closed when the parent is done, but after a client's disconnect not before the grace ends
 	err  error         // what Err returns; set before done is closed
 }
 
-// outlastDisconnect returns a context that is done when parent is, but delays a cancellation
-// without a cause, such as a disconnect. The delay ends after grace from now, at parent's deadline,
-// or when endGrace is called, whichever is first.
+// outlastDisconnect returns a context that lets a handler keep running after its client
+// disconnects. It is done when parent is, but a cancellation without a cause is delayed. The delay
+// ends after grace from now, at parent's deadline, or when endGrace is called, whichever is first.
 func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context.Context, endGrace func()) {
 	until := time.Now().Add(grace)
 	deadline, hasDeadline := parent.Deadline()

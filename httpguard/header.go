@@ -22,8 +22,8 @@ var unstorable = headerSet("Set-Cookie", "Set-Cookie2", "Authorization", "Authen
 	"Traceparent", "Tracestate", "Baggage", "B3", "Uber-Trace-Id", "X-Amzn-Trace-Id", "X-Cloud-Trace-Context",
 	"X-Request-Id", "X-Correlation-Id", replayedHeader, degradedHeader)
 
-// resolveHeader validates name, the value of a setting, and returns its canonical
-// form, or fallback if name is empty.
+// resolveHeader validates name, the header name in the config field called setting, and returns its
+// canonical form, or fallback if name is empty.
 func resolveHeader(setting, name, fallback string) (string, error) {
 	if name == "" {
 		return fallback, nil
@@ -102,8 +102,9 @@ func applyHeaderDiff(h, before, after http.Header) {
 	}
 }
 
-// mergeValues returns the values of a header that the handler changed from
-// before to after, while middleware changed it from before to current.
+// mergeValues returns the values of the header name, which the handler changed from before to after while
+// middleware changed it from before to current. For a cumulative header, such as Set-Cookie or Vary, it
+// applies the handler's additions and removals to current. For any other, the handler's values win.
 func mergeValues(name string, current, before, after []string) []string {
 	if !cumulative[name] || slices.Equal(current, before) {
 		return slices.Clone(after)

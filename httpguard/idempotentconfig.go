@@ -129,10 +129,9 @@ type IdempotentConfig struct {
 	Schemes []*fingerprint.Scheme
 
 	// Upgrading stores legacy fingerprints, which cover the raw bytes of forms, multipart uploads
-	// and compressed bodies. Set it while the store is shared with older instances that compare
-	// such bodies byte for byte; otherwise they reject retries of this instance's requests as
-	// mismatches. While it is set, this instance also requires retries of such bodies to be
-	// byte-identical.
+	// and compressed bodies. Set it while the store is shared with older instances that compare such
+	// bodies byte for byte; otherwise they reject retries of this instance's requests as mismatches.
+	// While it is set, this instance also requires retries of such bodies to be byte-identical.
 	Upgrading bool
 
 	// Decide maps the handler's status code to an [Effect]. A call to

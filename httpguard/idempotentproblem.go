@@ -47,7 +47,8 @@ func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
 	return i.StatusURL(r, c.Key)
 }
 
-// selectStatus picks an HTTP status code: accepted if Statuses is Accepted, and otherwise draft.
+// selectStatus returns the HTTP status code of the convention that IdempotentConfig.Statuses selects:
+// draft for the IETF Idempotency-Key draft, or accepted for the older convention that answers 202.
 func (i *idempotent) selectStatus(draft, accepted int) int {
 	if i.Statuses == Accepted {
 		return accepted
@@ -186,15 +187,15 @@ func (c guardCall) commitRefusedProblem() problem {
 	return p
 }
 
-// lockEndedProblem returns the problem for a handler that was rolled back because a lease of
-// pgstore.Hold had ended.
+// lockEndedProblem returns the 503 for a transaction rolled back because a lock from pgstore.Hold had ended.
 func (c guardCall) lockEndedProblem() problem {
 	p := c.storeUnavailableProblem()
 	p.detail = "A lock was lost or released before the commit. " + p.detail
 	return p
 }
 
-// notCurrentProblem returns the 503 that replaces a replay if IdempotentConfig.Current fails.
+// notCurrentProblem returns the 503 that is sent instead of a replay if IdempotentConfig.Current,
+// the user's function that brings a stored response up to date, returns an error.
 func (c guardCall) notCurrentProblem() problem {
 	if c.keyless {
 		return c.notStoredProblem()
@@ -202,7 +203,7 @@ func (c guardCall) notCurrentProblem() problem {
 	return c.storeUnavailableProblem()
 }
 
-// rolledBackProblem returns the 500 for a handler that was rolled back because of cause.
+// rolledBackProblem returns the 500 for a handler whose transaction was rolled back. cause says what it did wrong.
 func rolledBackProblem(cause mistake) problem {
 	return handlerFailedProblem("The handler " + string(cause) + ". Its transaction was rolled back.")
 }

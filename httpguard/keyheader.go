@@ -92,8 +92,7 @@ func parseQuotedKey(text string) (key, rest string, err error) {
 // isEscapable reports whether c may follow a backslash in a quoted key.
 func isEscapable(c byte) bool { return c == '"' || c == '\\' }
 
-// notPrintableError returns an error that names the character at text[i], or the
-// byte if text is not UTF-8 there.
+// notPrintableError returns the error for an unprintable character, or non-UTF-8 byte, at offset i of a key header.
 func notPrintableError(text string, i int) error {
 	r, size := utf8.DecodeRuneInString(text[i:])
 	if r == utf8.RuneError && size == 1 {

@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// serveKeyless handles a request that has a guarded method but no key. Required rejects it. With
-// KeylessWindow and a principal, it is "windowed": its content identifies its record. Otherwise it is
-// "unrecorded" with a transactional guard, which gives it only a transaction, or it passes through.
+// serveKeyless handles a request that has a guarded method but no key. If Required is set, it
+// rejects the request. With KeylessWindow and a principal, it detects duplicates by their content.
+// Otherwise the handler runs without a record, in a transaction if the guard is transactional.
 func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if i.Required {
 		i.keyMissingProblem().write(w, r, i.DocsURL)

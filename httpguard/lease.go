@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// runWithLease runs next under a lease on c's key in the guard's store, and stores the response if
-// its Effect is Final. If the guard does not run next, it replays a response or sends a problem.
+// runWithLease serves a request for a guard without transactions. It runs next under a lease on c's key, and stores
+// the response if its Effect is Final. If the guard does not run next, it replays a response or sends a problem.
 func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	c.RunDegraded = i.RunDegraded
 	rec := newRecorder(w, i.MaxResponse)
@@ -60,4 +60,5 @@ func failureOf(ctx context.Context, effect Effect, err error) error {
 // A statusError reports to the guard that the handler's HTTP status rules out storing the response.
 type statusError int
 
+// Error names the handler's HTTP status, such as a 5xx, that kept its response from being stored.
 func (e statusError) Error() string { return fmt.Sprintf("httpguard: response status %d", int(e)) }

@@ -59,7 +59,7 @@ func Quorum(locker *redlock.Locker) Locker {
 // A quorumLocker adapts a redlock.Locker for SubmitOnce, and remembers outages so as to fail fast.
 type quorumLocker struct {
 	locker   *redlock.Locker // takes the locks, without fencing tokens or a MaxWait
-	inOutage *atomic.Bool    // set once there has been no quorum for outageThreshold; cleared on recovery
+	inOutage *atomic.Bool    // set after outageThreshold without a quorum, to stop retries; cleared on recovery
 }
 
 const (
@@ -83,9 +83,8 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.inOutage}, nil
 }
 
-// quorumTimeout returns how long a request waits for a quorum: outageThreshold, or an explicit
-// NodeTimeout if that is longer. It ignores the default NodeTimeout, which grows with the TTL and
-// is longer for one node.
+// quorumTimeout returns how long a request waits for a quorum: outageThreshold, or an explicit NodeTimeout if
+// that is longer. It ignores the default NodeTimeout, which grows with the TTL and is longer for one node.
 func (q quorumLocker) quorumTimeout() time.Duration {
 	return max(outageThreshold, lockaccess.To(q.locker).NodeTimeout())
 }

@@ -46,8 +46,8 @@ func (n *normalization) normalizeMultipart(boundary string, body []byte) (text [
 	}
 }
 
-// appendPart appends one part to text. It normalizes a field, but copies a file verbatim, whatever
-// its type. opaque reports that the part is a field that could not be normalized.
+// appendPart appends one part of a multipart body to text, the bytes to fingerprint. It normalizes a field, but
+// copies a file verbatim, whatever its type. opaque reports that the part is a field that could not be normalized.
 func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byte) (_ []byte, opaque bool) {
 	var header []byte
 	for _, name := range slices.Sorted(maps.Keys(part.Header)) {

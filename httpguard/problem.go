@@ -93,9 +93,8 @@ func principalMissingProblem() problem {
 	}
 }
 
-// bodyTooLargeProblem returns the problem for a body that exceeds limit. It closes an HTTP/1
-// connection, where the unread body blocks later requests, but not a multiplexed one, where other
-// requests can continue.
+// bodyTooLargeProblem returns the 413 for a body that exceeds limit. It closes an HTTP/1 connection, where
+// the unread body blocks later requests, but not a multiplexed one, where other requests can continue.
 func bodyTooLargeProblem(r *http.Request, limit int64) problem {
 	return problem{
 		status: http.StatusRequestEntityTooLarge, name: "body-too-large", title: "The request body is too large",

@@ -28,28 +28,28 @@ type recorder struct {
 	limit  int64               // the most body bytes to buffer: MaxResponse
 
 	status         int          // the response's HTTP status code; zero until it is set
-	implied        bool         // the status defaulted to 200, so it is left to w.Write to send it
+	implied        bool         // the handler set no status, so the underlying writer's Write sends the default 200
 	snapshot       http.Header  // the handler's headers when the status was set; these are sent and stored
 	declaredLength int64        // Content-Length set by the handler, or -1
 	countedLength  int64        // body bytes passed to Write, to check against declaredLength
 	body           bytes.Buffer // the part of the body that has not been sent
-	flushedAt      int          // body length at the first Flush, or -1
+	flushedAt      int          // body length at the handler's first Flush, to repeat it when sending; or -1
 	sent           bool         // the response is no longer withheld: sending it to the client has started
 
 	answered      bool // the handler has written a status or a body
 	discardWrites bool // the guard has written a problem, to which a router must not append
-	passThrough   bool // the handler panicked or wrote nothing, so later calls go straight to w
+	passThrough   bool // the handler panicked or wrote nothing, so later calls bypass the buffer
 
 	neverStream bool // fail writes beyond limit, because the response must wait for a commit
-	overflowed  bool // a write beyond limit has failed because of neverStream
+	overflowed  bool // a write has failed because the response must wait for a commit but exceeds MaxResponse
 }
 
-// newRecorder returns a recorder for w that buffers up to limit body bytes, and then streams.
+// newRecorder returns a writer that withholds a response from w for storing, but streams one beyond limit bytes.
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
 	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushedAt: -1}
 }
 
-// newTxRecorder returns a recorder that sends no final response until finish is called.
+// newTxRecorder returns a writer that withholds a response until its transaction ends. Writes beyond limit fail.
 func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
 	r := newRecorder(w, limit)
 	r.neverStream = true
@@ -58,7 +58,7 @@ func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
 
 var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 
-// Header returns the headers that the handler modifies, or w's own if passThrough is set.
+// Header returns the headers that the handler modifies, or the underlying writer's once buffering is bypassed.
 func (r *recorder) Header() http.Header {
 	if r.passThrough {
 		return r.w.Header()
@@ -98,7 +98,7 @@ func (r *recorder) setStatus(status int) {
 	}
 }
 
-// Write buffers p. Beyond limit, it streams the response instead, or fails if neverStream is set.
+// Write buffers p. Beyond MaxResponse, it streams the response instead, or fails if that must wait for a commit.
 func (r *recorder) Write(p []byte) (int, error) {
 	switch {
 	case r.passThrough:
@@ -205,7 +205,7 @@ func (r *recorder) finish() {
 	applyHeaderDiff(r.w.Header(), r.snapshot, r.header)
 }
 
-// response returns the response to store after the handler returns. complete is
+// response returns the handler's response for storing, with the headers in allowed. complete is
 // false if the body exceeded the limit and was streamed.
 func (r *recorder) response(allowed map[string]bool) (response Response, complete bool) {
 	r.setDefaultStatus()

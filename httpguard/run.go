@@ -73,7 +73,7 @@ func RunOf(ctx context.Context) *Run {
 
 type runKey struct{} // the context key of a *Run
 
-// runHandler calls next with ex in its context, and returns its Run. If next panics, it aborts rec.
+// runHandler calls next, which writes to rec, with a Run for ex, and returns that Run. A panic discards the buffer.
 func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r *http.Request, next http.Handler) *Run {
 	returned := false
 	defer func() {
@@ -87,7 +87,7 @@ func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r
 	return run
 }
 
-// decideEffect returns the Effect of a handler's response: that of Run.Means, or else of Decide.
+// decideEffect returns the Effect of a handler's response: the one passed to Run.Means, or else Decide's for status.
 func (i *idempotent) decideEffect(c guardCall, run *Run, status int) Effect {
 	if run.effect != 0 {
 		return run.effect

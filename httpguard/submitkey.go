@@ -38,10 +38,9 @@ func defaultIntent(r *http.Request, body []byte) []byte {
 // prefix must fit in the 1,024-byte limit for lock keys.
 const maxEscapedPart = 256
 
-// escapeKeyPart percent-encodes the non-printable bytes of a lock key's part, and those in special.
-// Braces need escaping because Redis treats them as a hash tag. A result longer than maxEscapedPart
-// is replaced by "%~" and a digest. That cannot collide with a short part, because no escape
-// sequence or path begins with "%~".
+// escapeKeyPart percent-encodes the non-printable bytes, and those in special, in the user, method or URL of a lock
+// key. Braces need escaping because Redis treats them as a hash tag. A result longer than maxEscapedPart is replaced
+// by "%~" and a digest. That cannot collide with a short part, because no escape sequence or path begins with "%~".
 func escapeKeyPart(part, special string) string {
 	var b strings.Builder
 	for i := range len(part) {

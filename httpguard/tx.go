@@ -93,6 +93,7 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 // handler's response. Its text continues "The handler", and is sent to the client.
 type mistake string
 
+// Error says what the handler did wrong, such as writing no response, that kept its transaction from committing.
 func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
 
 // tooLargeMistake returns the error that rolls back a handler whose response exceeds MaxResponse.

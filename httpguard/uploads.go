@@ -33,13 +33,13 @@ func keepUploads(ctx context.Context) (_ context.Context, remove func()) {
 	return context.WithValue(ctx, keptUploadsKey{}, kept), kept.remove
 }
 
-type keptUploadsKey struct{} // the context key of a *keptUploads
+type keptUploadsKey struct{} // the context key of the uploaded files that must outlast a transaction
 
 // keptUploads holds multipart forms whose temporary files must outlast the handler's transaction.
 type keptUploads struct {
 	mu      sync.Mutex        // guards the fields below
-	forms   []*multipart.Form // the forms whose temporary files remove will delete
-	removed bool              // remove has been called, so add keeps no more forms
+	forms   []*multipart.Form // the forms whose temporary files are deleted after the transaction
+	removed bool              // the temporary files have been deleted, so no more forms are kept
 }
 
 // add keeps form's files until remove is called. It reports false if remove has already been
@@ -54,7 +54,7 @@ func (k *keptUploads) add(form *multipart.Form) bool {
 	return true
 }
 
-// remove deletes the temporary files of the kept forms.
+// remove deletes the temporary files of the multipart forms that were kept for a handler's transaction.
 func (k *keptUploads) remove() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
