@@ -59,8 +59,8 @@ func (s execSettings) isSilentSkip(err error, stderr io.Writer) bool {
 	return routine && !s.verbose && !isTerminal(stderr)
 }
 
-// run runs the command under the lock. If the error is nil, the status is the
-// command's, or that of a signal that ended the wait.
+// run takes the lock and runs the user's command under it, for "redlock exec". If the error is nil,
+// the status is the command's, or that of a signal that ended the wait for the lock.
 func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	// Find the command first, so that a host that lacks it leaves the tick to others.
 	path, err := exec.LookPath(s.command[0])
@@ -130,8 +130,8 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 // errUnsuccessful keeps package jobs from recording a failed or interrupted command as a success.
 var errUnsuccessful = errors.New("the command did not succeed")
 
-// runCommand runs the executable at path while lease lasts. It reports whether the command
-// was terminated because of the lease.
+// runCommand runs the executable at path while lease lasts, and forwards signals to it. It reports
+// whether the command was terminated because the lease was lost or about to expire.
 func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-chan os.Signal, stderr io.Writer) (status child.Status, terminated bool, err error) {
 	limit := newTimeLimit(lease, s.config.TTL, clock.System{})
 	guardian, err := child.StartGuardian()
@@ -181,7 +181,7 @@ func cancelOnSignal(signals <-chan os.Signal) (context.Context, func() os.Signal
 	}
 }
 
-// report prints a message if -v or important is set.
+// report prints one of exec's messages to stderr if -v or important is set.
 func (s execSettings) report(stderr io.Writer, important bool, format string, args ...any) {
 	if s.verbose || important {
 		fmt.Fprintf(stderr, "%s: %s\n", programName, fmt.Sprintf(format, args...))

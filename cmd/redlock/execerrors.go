@@ -24,9 +24,10 @@ const (
 // A terminatedError reports that redlock ended the command because its lease was lost or expiring.
 type terminatedError struct {
 	key   string // the lock's key, as given on the command line
-	cause error  // why the lock was lost; nil if the library saw no loss, as when only child.Guardian acted
+	cause error  // why the lock was lost; nil if the library saw no loss, as when the guardian killed the command
 }
 
+// Error says that exec terminated the user's command, and why the lock was lost or expiring.
 func (e *terminatedError) Error() string {
 	if e.cause == nil {
 		return fmt.Sprintf("terminated the command: the lock on %q was not renewed in time; redlock may have been suspended or paused", e.key)

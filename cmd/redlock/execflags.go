@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// execSettings holds the arguments of the exec command.
+// execSettings holds the parsed flags and arguments of "redlock exec".
 type execSettings struct {
 	nodes      cli.NodeSet    // -nodes: the servers to lock on, with their TLS settings
 	config     redlock.Config // the Locker's settings, from flags such as -ttl
@@ -129,7 +129,7 @@ func (s execSettings) checkMode() error {
 	return nil
 }
 
-// holderName returns the name under which other clients see this process.
+// holderName returns "host[pid]", which other clients see as the lock's holder (Config.Name).
 func holderName() string {
 	host, _ := os.Hostname() // the process ID alone is still useful
 	host = strings.Map(func(r rune) rune {

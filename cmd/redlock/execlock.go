@@ -67,8 +67,8 @@ func (s execSettings) mayRetry(err error) bool {
 	return !redlock.Ran(err) && !errors.Is(err, redlock.ErrInvalid) && !errors.Is(err, jobcall.ErrUnknown) && !s.isTickTaken(err)
 }
 
-// isTickTaken reports whether -at-least or -every skipped the command because of a recent run, and
-// not merely because the lock was held.
+// isTickTaken reports whether err means that -at-least or -every skipped the command because of a
+// recent run, and not merely because the lock was held.
 func (s execSettings) isTickTaken(err error) bool {
 	failure, ok := errors.AsType[*redlock.AttemptError](err)
 	return ok && errors.Is(err, jobs.ErrSkipped) && failure.Key != s.key

@@ -2,6 +2,9 @@
 //
 //	redlock exec -wait 30s backup -- ./backup.sh
 //
+// While the command runs, exec renews the lease. If that fails, the command gets SIGTERM and, at its time limit
+// just before the lease expires, SIGKILL. A guardian, a second process, kills it if redlock dies or is paused.
+//
 // Run "redlock help" for the list of commands.
 package main
 

@@ -16,12 +16,11 @@ type processGroup interface {
 	Empty() bool
 }
 
-// supervise forwards signals to g, sends it SIGTERM when the lease ends, and kills it when limit
-// runs out. It returns the command's status once the lock may be released, and whether it
-// terminated the group because of the lease.
+// supervise forwards signals to g, sends it SIGTERM when the lease ends, and kills it when limit runs out. It
+// returns the command's status once the lock may be released, and whether it terminated g because of the lease.
 //
-// If the rest of the group takes long to exit, supervise calls waiting. It does so in
-// another goroutine, because a write to a paused terminal blocks.
+// If the command has exited and other processes of g remain a second later, supervise calls
+// waiting. It does so in another goroutine, because a write to a paused terminal blocks.
 func supervise(g processGroup, limit *timeLimit, signals <-chan os.Signal, waiting func()) (status child.Status, terminated bool) {
 	var (
 		exitedAt time.Time        // when the command itself exited

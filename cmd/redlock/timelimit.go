@@ -8,19 +8,19 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// termMargin returns the Config.Notice of exec: the remaining validity at which the command gets
-// SIGTERM. Renewal starts with two thirds of the TTL left, so it has by then failed for a third.
+// termMargin returns how long before the lease's expiry the command gets SIGTERM; exec uses it as
+// Config.Notice. Renewal starts with two thirds of the TTL left, so it has by then failed for a third.
 func termMargin(ttl time.Duration) time.Duration { return ttl / 3 }
 
-// killMargin returns the remaining validity at which the command gets SIGKILL. It
-// allows for delays in scheduling this process.
+// killMargin returns how long before the lease's expiry the command gets SIGKILL. The margin allows
+// for delays in scheduling this process.
 func killMargin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// A timeLimit tracks when a command must be killed. Lease.Remaining is zero from termMargin before
-// the expiry, so a timeLimit remembers the last positive value. It is safe for concurrent use.
+// A timeLimit tracks when to kill a command so that it does not outlast its lease. Lease.Remaining drops to
+// zero early, at termMargin, so a timeLimit remembers the last positive value. It is safe for concurrent use.
 type timeLimit struct {
 	lease *redlock.Lease // the lease under which the command runs
-	ttl   time.Duration  // the lease's TTL, from which termMargin and killMargin are computed
+	ttl   time.Duration  // the lease's TTL, which determines how long before expiry the command is stopped
 	clock clock.Clock    // measures elapsed time; must be the Locker's clock
 
 	mu       sync.Mutex    // guards the fields below
@@ -28,7 +28,7 @@ type timeLimit struct {
 	validity time.Duration // the lease's remaining validity at the instant seen; zero if its key is gone
 }
 
-// newTimeLimit returns the timeLimit of a command that runs under lease, whose TTL is ttl.
+// newTimeLimit starts tracking when to kill a command so that it does not outlast lease, whose TTL is ttl.
 func newTimeLimit(lease *redlock.Lease, ttl time.Duration, c clock.Clock) *timeLimit {
 	return &timeLimit{lease: lease, ttl: ttl, clock: c, seen: c.Now(), validity: lease.Remaining()}
 }

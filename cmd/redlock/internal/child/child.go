@@ -5,6 +5,10 @@
 // use the terminal, and is suspended and resumed together with this process. On other
 // systems, only the command itself can be stopped.
 //
+// The command has time left while Command.TimeLeft is positive; for redlock, until just before its lock expires.
+// A guardian is a second process that kills the command if this process dies, or is paused until no time is left.
+// To lend the terminal is to put the command's group in the foreground, and to reclaim it is to undo that.
+//
 // The package changes process-wide signal handling and reaps all children, so a
 // program can start only one command, its [Guardian], and no other processes.
 package child
@@ -42,9 +46,9 @@ type Status struct {
 	Code   int       // the exit status, or 128 plus the number of Signal
 	Signal os.Signal // the signal that ended the command, or nil
 
-	AskedToExit bool // Process.Signal was called before the command ended
-	// hadTerminal reports that a signal that did not come from Process.Signal ended the command
-	// while it had the terminal. A Ctrl-C has then reached only the command's group.
+	AskedToExit bool // Process.Signal was called before the command ended, so its work may be unfinished
+	// hadTerminal is set if a signal ended the command while it was in the terminal's foreground, and Process.Signal
+	// was never called. If that was a Ctrl-C, it missed this process's group, so RaiseInterrupt passes it on.
 	hadTerminal bool
 }
 

@@ -32,8 +32,8 @@ func findDescendants(skip []descendant) (found []descendant) {
 	return found
 }
 
-// findMarked returns the processes in session that were started with envMark in their environment.
-// Unlike findDescendants, it works after their ancestors have died.
+// findMarked returns the processes in session that were started with the entry envMark in their environment.
+// The guardian finds the command's processes with it, because it works even after their ancestors have died.
 func findMarked(envMark string, session int) []descendant {
 	return slices.DeleteFunc(readProcesses(), func(p descendant) bool {
 		if p.session != session {

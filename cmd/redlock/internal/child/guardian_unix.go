@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Guardian is a second process of this program. It kills the command's group if this
-// process dies, or is paused until the command's time is up.
+// A Guardian is a second process of this program. It kills the command's group if this process
+// dies, or is paused until Command.TimeLeft runs out.
 type Guardian struct {
 	orders, reports *os.File // pipes to the guardian's standard input and from its standard output
 	envMark         string   // a NAME=1 environment entry by which the guardian finds the command's processes
@@ -24,7 +24,7 @@ type Guardian struct {
 // guardianTimeout limits each wait for the guardian, which may itself be paused.
 const guardianTimeout = 5 * time.Second
 
-// StartGuardian starts a guardian for use in a [Command]. The caller must dismiss it.
+// StartGuardian starts a process that kills a [Command] if this process cannot. The caller must call Dismiss.
 func StartGuardian() (_ *Guardian, err error) {
 	// Use a unique variable name, so that a command under nested redlocks keeps each guardian's entry.
 	g := &Guardian{envMark: "REDLOCK_GUARDIAN_" + rand.Text()[:12] + "=1"}
@@ -38,7 +38,7 @@ func StartGuardian() (_ *Guardian, err error) {
 	return g, nil
 }
 
-// start launches the guardian process, with pipes for orders and reports.
+// start launches the guardian process, with pipes to its standard input and from its standard output.
 func (g *Guardian) start() error {
 	path, err := ownExecutable()
 	if err != nil {
@@ -58,7 +58,7 @@ func (g *Guardian) start() error {
 	return cmd.Start() // reap collects it
 }
 
-// inform sends the guardian the command's group and deadline, and returns the time left.
+// inform tells the guardian to kill the process group when timeLeft runs out, and returns timeLeft's result.
 func (g *Guardian) inform(group int, timeLeft func() time.Duration) time.Duration {
 	session, _ := unix.Getsid(0)
 	now := readSharedClock() // first, so that a pause cannot move the deadline ahead
@@ -67,7 +67,7 @@ func (g *Guardian) inform(group int, timeLeft func() time.Duration) time.Duratio
 	return left
 }
 
-// keepInformed repeatedly sends the guardian the command's current deadline, until p is closed.
+// keepInformed repeatedly tells the guardian when to kill the command, as that time moves, until p is closed.
 func (g *Guardian) keepInformed(p *Process) {
 	for {
 		select {

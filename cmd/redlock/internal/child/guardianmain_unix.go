@@ -23,8 +23,8 @@ func init() {
 	}
 }
 
-// An order tells a guardian what to kill, and when. The zero order dismisses it. It is small
-// enough to pass through a pipe in one piece.
+// An order is a message that tells a guardian what to kill, and when. The zero order makes it exit
+// without killing. An order is small enough to pass through a pipe in one piece.
 type order struct {
 	Group, Session int64         // the IDs of the command's process group and session
 	Spared         int64         // the process group of the guardian's parent, which must not be killed
@@ -38,8 +38,9 @@ func readSharedClock() time.Duration {
 	return time.Duration(now.Nano())
 }
 
-// guard is the main function of a guardian. It reads orders from standard input, which ends
-// when the parent dies. It writes one byte when it is ready, and one if it kills the command.
+// guard is the main function of a guardian. When the last deadline sent on standard input passes, or
+// the parent dies, it kills the command's group and the groups of the session's processes that have
+// envMark in their environment. It writes one byte when it is ready, and one if it kills the command.
 func guard(envMark string) {
 	signal.Ignore(terminationSignals...) // a service manager may signal all processes
 	signal.Ignore(syscall.SIGPIPE)
@@ -57,8 +58,8 @@ func guard(envMark string) {
 	}
 }
 
-// awaitDeadline reads orders from standard input. It returns the latest one when its Deadline has
-// passed, when it is the zero order, or when the parent dies.
+// awaitDeadline reads the parent's orders, which say what to kill and when, from standard input. It returns the
+// latest one when its Deadline has passed, when it is the zero order (kill nothing), or when the parent dies.
 func awaitDeadline() (last order) {
 	for {
 		wait := 100 * time.Millisecond // wake often, because Poll's timeout does not count a system suspend

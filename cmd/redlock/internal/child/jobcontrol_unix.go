@@ -21,13 +21,13 @@ import (
 type jobControl struct {
 	p             *Process       // the running command and its process group
 	terminal      *terminal      // the controlling terminal, or nil
-	signals       chan os.Signal // receives SIGTSTP, SIGTTIN, SIGTTOU and relayedSignals
-	continued     chan os.Signal // receives SIGCONT
+	signals       chan os.Signal // receives SIGTSTP, SIGTTIN, SIGTTOU and the signals to relay to the command
+	continued     chan os.Signal // receives SIGCONT when this process is continued after a stop
 	canSuspend    bool           // there is a terminal, and the shell has not disabled Ctrl-Z
-	wantsTerminal bool           // the command was the last to use the terminal, so resume lends it
+	wantsTerminal bool           // the command was the last to use the terminal, so it resumes in the foreground
 	exited        bool           // the command has exited, though other processes of its group may remain
 	suspending    bool           // the command has been sent SIGTSTP, and resume has not been called since
-	paused        []int          // IDs of the descendants in other groups that suspend has stopped
+	paused        []int          // IDs of descendants outside the command's group that were stopped along with it
 }
 
 // stopGrace is the time that the group gets to restore the terminal after a stop signal.
@@ -36,8 +36,8 @@ const stopGrace = 100 * time.Millisecond
 // pollInterval is the shortest time between calls of lendToStopped.
 const pollInterval = 250 * time.Millisecond
 
-// newJobControl returns a jobControl for p, and starts catching signals. A command that is started
-// afterward gets the default actions for them.
+// newJobControl returns a jobControl, which shares the terminal with p and suspends p along with this
+// process. It starts catching signals. A command that is started afterward gets the default actions for them.
 func newJobControl(p *Process) *jobControl {
 	j := &jobControl{
 		p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1),
@@ -149,8 +149,8 @@ func (j *jobControl) handleStop(sig syscall.Signal) syscall.Signal {
 	return 0 // the command stays stopped, and keeps the lock
 }
 
-// lendToStopped gives the terminal to the command's group if a member other than the command is
-// stopped. A wrapper such as su or timeout hides that its child has tried to use the terminal.
+// lendToStopped lends the terminal to the command's group and resumes it if a process in it other than the
+// command is stopped. A wrapper such as su or timeout hides that its child has tried to use the terminal.
 func (j *jobControl) lendToStopped() {
 	if !j.suspending && j.terminal.foreground() == ownGroup() &&
 		slices.ContainsFunc(j.p.members(), func(d descendant) bool { return d.stopped && d.group == j.p.pid && d.pid != j.p.pid }) {
@@ -177,7 +177,7 @@ func (j *jobControl) handleSignal(sig os.Signal) {
 	}
 }
 
-// suspend stops both groups, this process last, and resumes the command when this process continues.
+// suspend stops the command and then this process's group, and resumes the command when this process continues.
 func (j *jobControl) suspend(sig syscall.Signal) {
 	defer j.resume()
 	if !j.canSuspend {
@@ -202,7 +202,8 @@ func (j *jobControl) suspend(sig syscall.Signal) {
 	}
 }
 
-// resume continues the stopped command, with the terminal if it wants it, unless its time is up.
+// resume continues the stopped command, and lends it the terminal if it was the last to use it. If
+// Command.TimeLeft has run out, the command stays stopped.
 func (j *jobControl) resume() {
 	j.suspending = false
 	if !j.p.mayResume() {

@@ -22,10 +22,10 @@ type Process struct {
 	pid       int                  // the command's process ID, and also that of its group
 	timeLeft  func() time.Duration // Command.TimeLeft: how much longer the command may run
 	exited    chan Status          // receives the command's status once
-	closed    chan struct{}        // closed by Close, to end the goroutines in control
+	closed    chan struct{}        // closed by Close, to end job control and the updates to the guardian
 	inherited []descendant         // processes to leave alone: started by a shell that then exec'd this program
-	signaled  atomic.Int32         // the last signal passed to Signal, or zero
-	control   sync.WaitGroup       // the goroutines that run jobControl.run and Guardian.keepInformed
+	signaled  atomic.Int32         // the last signal passed to Signal, or zero; repeated to the command's orphans
+	control   sync.WaitGroup       // lets Close wait for the goroutines that do job control and update the guardian
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
@@ -95,8 +95,8 @@ func reap(pid int, changes chan<- syscall.WaitStatus) {
 // Exited returns a channel that receives the command's status once.
 func (p *Process) Exited() <-chan Status { return p.exited }
 
-// Signal sends sig to the group. If time is left, it resumes stopped members so that they can
-// handle it.
+// Signal sends sig to the command's process group. Unless Command.TimeLeft has run out, it also
+// sends SIGCONT, so that stopped processes can handle sig.
 func (p *Process) Signal(sig os.Signal) {
 	p.signaled.Store(int32(sig.(syscall.Signal)))
 	p.send(sig)
@@ -105,30 +105,29 @@ func (p *Process) Signal(sig os.Signal) {
 	}
 }
 
-// Kill sends SIGKILL to the group and, on Linux, to the descendants in other groups of the session.
+// Kill sends SIGKILL to the command's group and, on Linux, to its descendants in other groups of the session.
 func (p *Process) Kill() {
 	p.send(syscall.SIGKILL)
 	p.signalOtherGroups(syscall.SIGKILL)
 }
 
-// send sends sig to the group. That fails only if no member is left that this process may signal.
+// send sends sig to the command's group. That fails only if no process is left that this one may signal.
 func (p *Process) send(sig os.Signal) { syscall.Kill(-p.pid, sig.(syscall.Signal)) }
 
-// Empty reports whether all processes that Kill would reach have exited.
+// Empty reports whether the command's group and, on Linux, its other descendants in the session have exited.
 func (p *Process) Empty() bool {
 	return syscall.Kill(-p.pid, 0) == syscall.ESRCH && len(p.members()) == 0
 }
 
-// Close stops relaying signals to the group.
+// Close stops relaying signals to the command and updating its guardian, and reclaims the terminal.
 func (p *Process) Close() {
 	close(p.closed)
 	p.control.Wait()
 }
 
-// RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have caused s, because a shell
-// aborts a loop or script only if its child dies of that signal. If Ctrl-C reached only the
-// command, it signals this process's whole group, because a script must receive SIGINT too. It
-// returns if s has another cause, or if this is process 1.
+// RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have ended the command, because a shell aborts a
+// loop or script only if its child dies of that signal. If Ctrl-C reached only the command, it signals this process's
+// whole group, because a script must receive SIGINT too. It returns if s has another cause, or if this is process 1.
 func (s Status) RaiseInterrupt() {
 	if s.Signal != syscall.SIGINT {
 		return

@@ -17,10 +17,10 @@ func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCG
 // bindToParent does nothing, so only a Guardian ends the command if this process is killed.
 func bindToParent(*syscall.SysProcAttr) {}
 
-// findDescendants returns nil, so only the command's own group is known.
+// findDescendants would list this process's descendants. It returns nil here, so only the command's group is known.
 func findDescendants([]descendant) []descendant { return nil }
 
-// findMarked returns nil, so the guardian kills only the command's own group.
+// findMarked would find processes by their environment. It returns nil, so the guardian kills only the command's group.
 func findMarked(string, int) []descendant { return nil }
 
 // ownExecutable returns the path of this program.

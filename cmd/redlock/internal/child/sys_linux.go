@@ -52,8 +52,9 @@ func shellHandlesStops() bool {
 	return sigaction(syscall.SIGTSTP, nil, &current) && current.handler != ignoreHandler
 }
 
-// stopSelf stops this process with sig, which must be ignored, and returns when it
-// continues. The kernel discards the signal if no shell could resume the process.
+// stopSelf restores the default action of the stop signal sig, raises it, and returns when this
+// process continues. The kernel discards the signal if no shell could resume the process. Call
+// signal.Ignore(sig) first, or a later signal.Notify would not catch sig again.
 func stopSelf(sig syscall.Signal) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -70,15 +70,15 @@ func (t *terminal) beginLoan() {
 	}
 }
 
-// lend puts group in the foreground.
+// lend puts the command's process group in the terminal's foreground, until reclaim is called.
 func (t *terminal) lend(group int) {
 	t.beginLoan()
 	unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
 }
 
-// reclaim ends the loan, and reports whether it has put this process's group in the foreground. It
-// does so only if isBorrower accepts the current foreground group. That may instead be the shell's,
-// if this process was paused or a script that started it was killed.
+// reclaim takes a lent terminal back for this process's group, and reports whether it has. It does
+// so only if isBorrower accepts the current foreground group as the command's. That group may
+// instead be the shell's, if this process was paused or a script that started it was killed.
 func (t *terminal) reclaim(isBorrower func(group int) bool) bool {
 	if !t.isLent() {
 		return false
