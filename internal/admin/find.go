@@ -131,20 +131,20 @@ func (l *lockList) hideReservationsIfHeld() {
 
 // addLock counts the votes of f and appends it to the list.
 func (l *lockList) addLock(f foundLock) {
-	f.tally = l.tallyCopies(f.ttlByNode)
+	f.quorumStatus = l.countCopies(f.ttlByNode)
 	switch f.kind {
 	case keyReaders:
-		f.Readers, f.tally = l.countReaders(f.readers)
+		f.Readers, f.quorumStatus = l.countReaders(f.readers)
 	case keyReserved:
 		f.Held, f.Uncertain = false, false
 	}
 	l.Locks = append(l.Locks, f)
 }
 
-// tallyCopies returns the tally of a value, given its TTL on each node that has it.
-func (l lockList) tallyCopies(ttlByNode map[int]time.Duration) tally {
+// countCopies returns the quorumStatus of a value, given its TTL on each node that has it.
+func (l lockList) countCopies(ttlByNode map[int]time.Duration) quorumStatus {
 	ttls := slices.Collect(maps.Values(ttlByNode))
-	t := tally{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
+	t := quorumStatus{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
 	if ttl := expiry.OfQuorum(ttls, l.Quorum); ttl != noTTL {
 		t.LeftMS = cli.Millis(ttl)
 	}

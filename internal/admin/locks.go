@@ -38,7 +38,7 @@ type foundLock struct {
 	Key    string `json:"key"`            // the lock's key, with its prefix but without a shard's tag
 	Holder string `json:"holder"`         // the lock token's digest; empty for readers
 	Name   string `json:"name,omitempty"` // the holder's Config.Name
-	tally
+	quorumStatus
 
 	QuotedKey string `json:"quoted_key"`         // Key, quoted for a shell; preserves invalid UTF-8 in JSON
 	Foreign   bool   `json:"foreign,omitempty"`  // not written by quorumlock
@@ -54,8 +54,8 @@ type foundLock struct {
 	readers   readerSet             // the copies from which Readers is computed; set for keyReaders
 }
 
-// A tally summarizes the nodes' copies of a value.
-type tally struct {
+// A quorumStatus summarizes the nodes' copies of a value.
+type quorumStatus struct {
 	LeftMS    float64 `json:"left_ms"`             // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
 	Votes     int     `json:"votes"`               // number of nodes that store this value
 	Held      bool    `json:"held"`                // a quorum of nodes stores this value

@@ -137,7 +137,7 @@ func describeHolder(name, digest string) string {
 }
 
 // remark returns ", may be held" or ", no majority" to follow a vote count, or "" for a quorum.
-func (t tally) remark() string {
+func (t quorumStatus) remark() string {
 	switch {
 	case t.Uncertain:
 		return ", may be held"
@@ -148,7 +148,7 @@ func (t tally) remark() string {
 }
 
 // ttlText formats the time until the value expires, or returns "no TTL" if it never does.
-func (t tally) ttlText() string {
+func (t quorumStatus) ttlText() string {
 	if t.LeftMS < 0 {
 		return "no TTL"
 	}

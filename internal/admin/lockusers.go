@@ -18,7 +18,7 @@ import (
 type foundReader struct {
 	Holder string `json:"holder"`         // the lock token's digest
 	Name   string `json:"name,omitempty"` // the reader's Config.Name
-	tally
+	quorumStatus
 
 	token string // the reader's lock token
 }
@@ -48,11 +48,11 @@ func (s readerSet) add(node int, k storedKey) {
 	}
 }
 
-// countReaders returns the readers in s, sorted by name, and the tally of the lock. The lock gets the
+// countReaders returns the readers in s, sorted by name, and the quorumStatus of the lock. The lock gets the
 // most votes of any one reader, because readers on different nodes do not add up to a majority.
-func (l lockList) countReaders(s readerSet) (readers []foundReader, lock tally) {
+func (l lockList) countReaders(s readerSet) (readers []foundReader, lock quorumStatus) {
 	for token, ttlByNode := range s {
-		r := foundReader{tally: l.tallyCopies(ttlByNode), token: token}
+		r := foundReader{quorumStatus: l.countCopies(ttlByNode), token: token}
 		r.Holder, r.Name = describeToken(token)
 		readers = append(readers, r)
 		lock.Votes = max(lock.Votes, r.Votes)
