@@ -8,10 +8,13 @@
 // A node has one vote. It is a server, a Sentinel group, a Cluster, or a shard: one of the three
 // Cluster slots that the URL option shards=3 uses as nodes. Shards add a hash tag to key names.
 // A copy is one node's value of a key, and a foreign value is one that quorumlock did not write.
+// An audit (redlock.Audit) checks the nodes and reports findings: notes, warnings and problems.
 //
 // With Config.Strict, each node stores a marker key, whose loss reveals that the node lost data.
+// Such a node is quarantined: it may not vote until the locks that it may have lost have expired.
 // With Config.Fair, a roster is a value that lists a lock's readers (shared leases) or the waiters
-// in its queue. A job has records of its last start and last success, and a job claim: the lock
+// in its queue, and a reservation is a value that keeps a free lock for its first waiter.
+// A job of package jobs has records of its last start and last success, and a job claim: the lock
 // KEY:hold, which the help calls the job's hold.
 package admin
 

@@ -103,7 +103,7 @@ func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 	}, doctorExitStatus), nil
 }
 
-// doctorExitStatus returns the exit status of the doctor command.
+// doctorExitStatus returns the exit status that reports err, or else the severity of the worst finding.
 func doctorExitStatus(d diagnosis, err error, interrupted bool) int {
 	switch {
 	case err != nil:

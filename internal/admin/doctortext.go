@@ -45,7 +45,7 @@ func (d diagnosis) writeNodes(out io.Writer) {
 	w.Flush()
 }
 
-// nodeRow returns the cells of n's row in the table that writeNodes writes.
+// nodeRow returns the cells of n's row in the table of nodes that the doctor command prints.
 func nodeRow(n redlock.NodeReport) []string {
 	const unknown = "unknown"
 	f := n.Facts

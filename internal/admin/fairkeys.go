@@ -11,10 +11,12 @@ import (
 // lock under its prefix has waiters.
 func isFlagKey(key string) bool { return strings.HasSuffix(key, keyname.Flag) }
 
-// isFairKey reports whether key is named like a queue or the flag key of Config.Fair.
+// isFairKey reports whether key is named like one that Config.Fair stores beside the locks: a lock's
+// queue, or the key that exists while any lock under a prefix has waiters.
 func isFairKey(key string) bool { return isFlagKey(key) || keyname.QueueOwner(key) != "" }
 
-// roster decodes k's value, and reports whether it is a roster with this header. k must have a TTL.
+// roster decodes k's value as the kind of roster that header names: readers or waiters. It reports false
+// for any other value. The caller must ensure that k has a TTL, which shows which entries have expired.
 func (k storedKey) roster(header string) (roster.Roster, bool) {
 	return roster.Parse(header, k.value, k.ttl.Milliseconds())
 }

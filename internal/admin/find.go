@@ -129,7 +129,7 @@ func (l *lockList) hideReservationsIfHeld() {
 	l.Locks = slices.DeleteFunc(l.Locks, func(f foundLock) bool { return f.Reserved && held[f.Key] })
 }
 
-// addLock counts the votes of f and appends it to the list.
+// addLock appends f to the list, after counting its copies to decide whether it holds the lock.
 func (l *lockList) addLock(f foundLock) {
 	f.quorumStatus = l.countCopies(f.ttlByNode)
 	switch f.kind {
@@ -141,7 +141,8 @@ func (l *lockList) addLock(f foundLock) {
 	l.Locks = append(l.Locks, f)
 }
 
-// countCopies returns the quorumStatus of a value, given its TTL on each node that has it.
+// countCopies counts the nodes that store a value, given its TTL on each of them. The result also says
+// whether they are a quorum, or may be one with the unreadable nodes, and how long the value lasts.
 func (l lockList) countCopies(ttlByNode map[int]time.Duration) quorumStatus {
 	ttls := slices.Collect(maps.Values(ttlByNode))
 	t := quorumStatus{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
@@ -195,8 +196,7 @@ func suffixPatterns(arg string) (patterns []string) {
 	return patterns
 }
 
-// empty reports whether a majority of nodes was read, and no lock, job, similar or other key was
-// found.
+// empty reports whether a majority of nodes was read, and no lock, job, similar or other key was found.
 func (l lockList) empty() bool {
 	return len(l.Locks)+len(l.Jobs)+len(l.Similar)+l.OtherKeys == 0 && !l.lacksQuorum() && !l.searchFailed
 }

@@ -134,8 +134,8 @@ func (l lockList) chooseLease() (foundLock, error) {
 	return foundLock{}, errNotHeld
 }
 
-// countMissed returns the number of nodes that may still store lease after deleteLease. errs holds
-// the error that deleteLease returned for each node.
+// countMissed returns the number of nodes that may still store lease after the free command has tried
+// to delete it. errs holds each node's error from that attempt.
 func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	for i, err := range errs {
 		if _, had := lease.ttlByNode[i]; err != nil && (had || l.Nodes[i].Error != "") {
@@ -145,8 +145,8 @@ func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	return missed
 }
 
-// mayRemainHeld reports whether the key may still be held after deleteLease returned errs: a quorum
-// may still store lease, or the unreadable nodes may complete a quorum for another value.
+// mayRemainHeld reports whether the key may still be held after free tried to delete lease, with errs by
+// node: a quorum may still store lease, or the unreadable nodes may complete a quorum for another value.
 func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 	return l.countMissed(lease, errs) >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
 		return (f.token != lease.token || f.kind != lease.kind) && f.Uncertain

@@ -72,7 +72,8 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 	return errRecordRemains
 }
 
-// containsCopy reports whether k is a copy of a lease in l, or of a record of l's first job.
+// containsCopy reports whether k is a copy of a lease in l, or of a record of l's first job. The free
+// command deletes only such copies, so that it spares those of a run that started after l was read.
 func (l lockList) containsCopy(k storedKey) bool {
 	id := k.record().ID
 	for _, r := range []*foundRecord{l.Jobs[0].Start, l.Jobs[0].Success} {

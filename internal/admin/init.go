@@ -38,13 +38,15 @@ type initResult struct {
 	Quorum        int            `json:"quorum"`                // number of votes that a lock needs
 	QuorumMayVote bool           `json:"quorum_may_vote"`       // Voters reaches Quorum
 	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // seconds until a quorum votes; 0 if now or unknown
-	Warnings      []string       `json:"warnings,omitempty"`    // risks of -unused; empty without that flag
+	Warnings      []string       `json:"warnings,omitempty"`    // risks of skipping quarantines with -unused
 }
 
 // An initNode is the state of a node after the init command.
 type initNode struct {
-	Node            string                  `json:"node"`                       // the node's name
-	Marker          string                  `json:"marker"`                     // "written", "kept" or "outdated"
+	Node string `json:"node"` // the node's name
+	// Marker says what init did with the node's marker key: "written", "kept" if it was valid already, or
+	// "outdated" if init left one from before a restart or failover, which the first client replaces.
+	Marker          string                  `json:"marker"`
 	Votes           bool                    `json:"votes"`                      // it counts toward the quorum now
 	QuarantinedS    float64                 `json:"quarantined_s,omitempty"`    // seconds until it votes, if known
 	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"` // kind of event, such as "restart"
@@ -221,7 +223,7 @@ func newInitNode(before, after redlock.NodeReport) initNode {
 // isStuck reports whether waiting is not enough for the node to vote.
 func (n initNode) isStuck() bool { return !n.Votes && n.QuarantinedS == 0 }
 
-// status returns the exit status of the init command.
+// status returns init's exit status. Without an error, it is ExitWarnings if waiting will not let a node vote.
 func (r initResult) status(err error, interrupted bool) int {
 	if err != nil {
 		return errorExitStatus(err, interrupted)

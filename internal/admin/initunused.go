@@ -17,17 +17,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A skippedQuarantine describes a node whose quarantine redlock.InitUnused would end or prevent.
+// A skippedQuarantine describes a node whose quarantine init -unused would end or prevent.
 type skippedQuarantine struct {
 	redlock.NodeReport
 	outdated bool // the node's marker predates a restart or failover
 }
 
-// checkUnused returns an error if -unused would skip a quarantine although a node has a
-// lock. Otherwise it returns the warnings to print once the markers are written. before is
-// an audit of nodes.
-//
-// It cannot confirm the user's assertion: locks that all nodes have lost leave no trace.
+// checkUnused checks init -unused, by which the user asserts that no lock is held. It returns an error if
+// that would skip a quarantine although a node has a lock. Otherwise it returns the warnings to print once
+// the markers are written. before is an audit of nodes. It cannot confirm the user's assertion, because
+// locks that all nodes have lost leave no trace.
 func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, before *redlock.Report) (warnings []string, err error) {
 	direct := newDirectNodes(s.nodes, s.KeyPrefix)
 	skips, err := s.findSkips(ctx, nodes, direct, before)
@@ -48,7 +47,7 @@ func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, bef
 	return append(warnings, warnOfSkips(skips)...), nil
 }
 
-// findSkips returns the quarantines that redlock.InitUnused would skip, given r, an audit of nodes.
+// findSkips returns the nodes whose quarantine init -unused would end or prevent, given r, their audit.
 func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direct directNodes, r *redlock.Report) (skips []skippedQuarantine, err error) {
 	if slices.ContainsFunc(r.Nodes, func(n redlock.NodeReport) bool { return n.QuarantineCause == node.CauseClockJump }) {
 		// A node whose clock is ahead of this machine's gets a quarantine that -unused cannot end.
@@ -82,8 +81,7 @@ func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direc
 	return skips, nil
 }
 
-// readMarker returns nil if node i has a marker key, and an error that wraps redis.Nil if it
-// has none.
+// readMarker returns nil if node i has a marker key, and an error that wraps redis.Nil if it has none.
 func (n directNodes) readMarker(ctx context.Context, i int) error {
 	key := n.prefix + keyname.Marker
 	return n.onMasters(ctx, i, key, func(c server) error { return c.Get(ctx, c.shard.AddTag(n.prefix, key)).Err() })

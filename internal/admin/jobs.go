@@ -30,7 +30,7 @@ type foundRecord struct {
 	copies jobrecord.Copies // the record on each node, by index; some may be older or missing
 }
 
-// record decodes k. It returns zero if k is not a job's record.
+// record decodes k as the record of a job's last start or success. It returns zero for any other key.
 func (k storedKey) record() (r jobrecord.Record) {
 	if keyname.RecordOwner(k.key) != "" {
 		r, _ = jobrecord.Parse(k.value, k.ttl)

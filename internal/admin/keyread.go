@@ -93,7 +93,7 @@ type keyReply struct {
 	ttl   *redis.DurationCmd // the reply to PTTL
 }
 
-// query sends get and PTTL for each key in one pipeline. It returns only connection errors.
+// query reads each key's value, with get, and its TTL in one pipeline. It returns only connection errors.
 func (r *keyReader) query(ctx context.Context, stored []string, get func(redis.Pipeliner, string) *redis.StringCmd) ([]keyReply, error) {
 	p := r.Pipeline()
 	replies := make([]keyReply, len(stored))

@@ -22,8 +22,8 @@ type lockList struct {
 	OtherKeys int      `json:"other_keys,omitempty"`   // unrecognized keys omitted from Locks, on the node with the most
 	Similar   []string `json:"similar_keys,omitempty"` // quoted keys to suggest; set only if nothing matched
 
-	searchFailed bool // the search for Similar read fewer than a quorum of nodes
-	hasShardTags bool // some keys have a shard's tag, but were read without shards=3
+	searchFailed bool // nothing matched, and the search for similar keys to suggest read less than a quorum
+	hasShardTags bool // some keys have a shard's hash tag, so the URL lacks the clients' shards=3
 }
 
 // A queriedNode is the outcome of reading keys from one node.
@@ -49,12 +49,12 @@ type foundLock struct {
 
 	kind      keyKind               // what the key stores, such as a lease; keyQueue if it has only waiters
 	prefixLen int                   // length of the holder's key prefix; known only on shards
-	token     string                // the lock token; set for keyLease and keyForeign
+	token     string                // the lock token of an exclusive lease, or of another library's lock
 	ttlByNode map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
-	readers   readerSet             // the copies from which Readers is computed; set for keyReaders
+	readers   readerSet             // each shared lease's TTL on each node; nil unless the key lists readers
 }
 
-// A quorumStatus summarizes the nodes' copies of a value.
+// A quorumStatus says how many nodes store a lock's value, whether they are a quorum, and for how long.
 type quorumStatus struct {
 	LeftMS    float64 `json:"left_ms"`             // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
 	Votes     int     `json:"votes"`               // number of nodes that store this value

@@ -67,7 +67,7 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	return s, cmp.Or(mode.Check(), err)
 }
 
-// parseDirectNodes parses the flags that describe the nodes.
+// parseDirectNodes returns the nodes that locks or free reads, given -nodes, -prefix and the TLS flags.
 func parseDirectNodes(lists []string, prefix cli.Prefix, tlsFlags *cli.TLSFlags) (directNodes, error) {
 	set, err := cli.ParseRemoteNodes(lists)
 	if err == nil {

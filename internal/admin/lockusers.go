@@ -48,8 +48,8 @@ func (s readerSet) add(node int, k storedKey) {
 	}
 }
 
-// countReaders returns the readers in s, sorted by name, and the quorumStatus of the lock. The lock gets the
-// most votes of any one reader, because readers on different nodes do not add up to a majority.
+// countReaders returns the readers in s, sorted by name, and whether they hold the lock. The lock gets
+// the most votes of any one reader, because readers on different nodes do not add up to a majority.
 func (l lockList) countReaders(s readerSet) (readers []foundReader, lock quorumStatus) {
 	for token, ttlByNode := range s {
 		r := foundReader{quorumStatus: l.countCopies(ttlByNode), token: token}

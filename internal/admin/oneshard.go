@@ -11,18 +11,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// A Cluster of one shard accepts plain clients as well as cluster clients. Unless the prefix
-// has a hash tag, redlock.Open gives the two kinds different key names.
+// A Cluster of one shard (one master) accepts plain clients as well as cluster clients. Unless the
+// prefix has a hash tag, redlock.Open gives the two kinds different key names.
 
-// A clusterView is the size of a node's Cluster, as that node reports it.
+// A clusterView holds the numbers of masters and servers that a node reports for its Cluster. They
+// reveal a Cluster with one master, on which plain and cluster clients may not exclude each other.
 type clusterView struct {
 	shards, members int  // shards counts masters with slots, members all servers; 0 if unknown
 	plain           bool // the node's URL names a single server, not a Cluster
 }
 
 // describeRisk returns a warning, to follow the node's name, if the Cluster may have one shard, where
-// plain and cluster clients use different keys. It returns "" if all clients with prefix agree on
-// them.
+// plain and cluster clients use different keys. It returns "" if all clients with prefix agree on them.
 func (v clusterView) describeRisk(prefix cli.Prefix) string {
 	var cluster string
 	switch {
@@ -43,8 +43,8 @@ func (v clusterView) describeRisk(prefix cli.Prefix) string {
 
 const renamingGuide = "https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#one-slot"
 
-// addOneShardWarnings adds a warning to r for each node that is on a Cluster of one shard,
-// unless prefix has a hash tag.
+// addOneShardWarnings adds a warning to r for each node whose Cluster may have only one master. Unless
+// prefix has a hash tag, plain and cluster clients use different keys there, and do not exclude each other.
 func addOneShardWarnings(r *redlock.Report, prefix cli.Prefix) {
 	var warnings []redlock.Finding
 	for _, n := range r.Nodes {
@@ -75,12 +75,12 @@ type clusterObserver interface {
 // concurrent use.
 type ShardWatch struct {
 	mu      sync.Mutex // guards the fields below
-	warning string     // about the first node found on a Cluster of one shard
+	warning string     // the text for the user about the first node found on a Cluster with one master
 	taken   bool       // TakeWarning has already returned the warning, which it does only once
 }
 
-// WatchShards returns a watch on nodes, which must be unused and come from [ParseNodes]
-// for the URLs of set.
+// WatchShards returns a watch that warns if a node connects to a Cluster with one master, unless prefix
+// has a hash tag. nodes must be unused, and come from [ParseNodes] for the URLs of set.
 func WatchShards(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) *ShardWatch {
 	w := new(ShardWatch)
 	for i, listed := range cli.ListNodes(set.URLs) {
@@ -105,8 +105,8 @@ func (w *ShardWatch) record(warning string) {
 	}
 }
 
-// TakeWarning returns the warning about a Cluster of one shard. It returns "" if no node
-// has connected to one yet, or if an earlier call has returned the warning.
+// TakeWarning returns the warning that clients may not exclude each other on a Cluster with one master.
+// It returns "" if no node has connected to one yet, or if an earlier call has returned the warning.
 func (w *ShardWatch) TakeWarning() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,6 +20,7 @@ type directNodes struct {
 	connector *cli.Connector // finds each node's masters
 }
 
+// newDirectNodes prepares to read or delete keys on set's nodes without a Locker. It does not connect.
 func newDirectNodes(set cli.NodeSet, prefix string) directNodes {
 	return directNodes{cli.ListNodes(set.URLs), prefix, &cli.Connector{Certificates: set.Certificates}}
 }
@@ -32,8 +33,8 @@ type server struct {
 	prefix string        // the command's key prefix, which may be only the start of the clients'
 }
 
-// onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i and
-// routeKey, and returns the first error. Canceling ctx interrupts do.
+// onMasters calls do for each master of node i, and returns the first error. On a whole Cluster, a
+// non-empty routeKey selects only that key's master. Canceling ctx interrupts do.
 func (n directNodes) onMasters(ctx context.Context, i int, routeKey string, do func(server) error) error {
 	node := n.all[i]
 	masters, err := n.connector.FindMasters(ctx, node, routeKey)

@@ -25,7 +25,7 @@ func (s clientSettings) prefix() cli.Prefix {
 	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
 }
 
-// mode returns the safety mode that -strict and -best-effort select: one of those two, or neither.
+// mode returns how clients treat a node that may have lost keys, as -strict and -best-effort select.
 func (s clientSettings) mode() lockmode.Mode { return lockmode.Of(s.Strict, s.BestEffort) }
 
 // leaseTTL returns the value for Config.TTL: -ttl, or by default MaxTTL. With -strict or

@@ -27,20 +27,21 @@ func (w Warnings) Print(c Console) {
 // Args describes what [ParseFlags] found in the arguments of a command.
 type Args struct {
 	Given      map[string]bool // the names of the flags that were given
-	AfterEmpty map[string]bool // true for each flag that last appeared after an empty argument
-	Stray      string          // the positional argument after an empty one, at which parsing stopped
+	AfterEmpty map[string]bool // by flag name: whether its last use came after a "", a sign of an unset variable
+	Stray      string          // the unexpected non-flag argument, after a "", at which parsing stopped
 	Dropped    bool            // some arguments were ignored: after "--", or from a stray positional one on
 	Warnings   Warnings        // about suspicious arguments, for the caller to print
 
 	values map[string][]string // the distinct values of each flag, in order
 }
 
+// newArgs returns an Args that has recorded no flags yet, with its maps allocated.
 func newArgs() Args {
 	return Args{Given: map[string]bool{}, AfterEmpty: map[string]bool{}, values: map[string][]string{}}
 }
 
-// parse parses the flags at the start of args, and records them in a. afterEmpty says whether args
-// follow an empty argument. parse reports whether the flags ended with "--".
+// parse parses the flags at the start of args, records them in a, and reports whether "--" ended them.
+// afterEmpty says that an empty argument preceded args; it is only stored in a.AfterEmpty for each flag.
 func (a *Args) parse(fs *flag.FlagSet, args []string, afterEmpty bool) (terminated bool, err error) {
 	if err := ParseRedacted(fs, args); err != nil {
 		return false, explainParseError(fs, args, err)
@@ -76,8 +77,8 @@ func (a *Args) checkSeparateValue(fs *flag.FlagSet, name, value string) {
 		"check for an empty variable or, if that is intended, write -%[1]s=%[2]s", name, value))
 }
 
-// checkRepeats warns of each flag that got several values, of which only the last applies. A flag
-// opts in by having a Usage, which the warning quotes as advice; see [CommaList].
+// checkRepeats warns of each flag that got several values, of which only the last applies. It skips flags
+// whose [flag.Flag.Usage] is empty: here, that field holds the advice for this warning, not help.
 func (a *Args) checkRepeats(fs *flag.FlagSet) {
 	fs.Visit(func(f *flag.Flag) {
 		values := slices.DeleteFunc(a.values[f.Name], func(v string) bool { return v == "" })

@@ -1,5 +1,6 @@
 // Package cli provides the parts that the command-line programs share: exit statuses,
 // signal handling, flag parsing, and text and JSON output.
+// An empty argument is "", which a script passes for an unset variable such as "$EXTRA".
 //
 // It also parses -nodes and finds the nodes' masters. A node has one vote. It is a server, a Sentinel
 // group, a Cluster, or a shard: one of the three Cluster slots that the URL option shards=3 uses.

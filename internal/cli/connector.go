@@ -51,8 +51,7 @@ func (c *Connector) Explain(err error, nodeURL string, opts *redis.Options) erro
 
 // FindMasters returns the options for the servers that hold the keys of n. For a single server, it
 // does not connect. For a Sentinel group or a shard, it returns the current master. For a whole
-// Cluster, it returns the master of key, or all masters if key is empty. Errors never contain a
-// password.
+// Cluster, it returns the master of key, or all masters if key is empty. Errors never contain a password.
 func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*redis.Options, error) {
 	nodeURL := n.URL
 	var master redis.Options // without an address

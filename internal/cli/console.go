@@ -45,6 +45,7 @@ type pipeWriter struct {
 	brokenPipe chan<- os.Signal // gets SIGPIPE when a write fails with EPIPE
 }
 
+// Write writes p to the file. If that is a closed pipe, it also sends SIGPIPE to interrupt the command.
 func (o pipeWriter) Write(p []byte) (int, error) {
 	n, err := o.to.Write(p)
 	if errors.Is(err, syscall.EPIPE) {

@@ -29,9 +29,9 @@ func ParseFlags(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, false)
 }
 
-// ParseFlagsLoosely parses args into fs for a command that only shows information. If a positional
-// argument follows an empty one, it warns and ignores the rest. Unlike [ParseFlags], it does so
-// even if the rest contains a flag.
+// ParseFlagsLoosely parses args into fs for a command that only shows information. A positional
+// argument is an error, unless it comes after an empty argument (""). It and all later arguments are
+// then ignored with a warning. Unlike [ParseFlags], this holds even if they include a flag.
 func ParseFlagsLoosely(fs *flag.FlagSet, args []string) (Args, error) {
 	return parseFlags(fs, args, true)
 }
@@ -145,7 +145,9 @@ func detachedBool(fs *flag.FlagSet, args []string) (f *flag.Flag, value bool) {
 
 // ArgError reports an unexpected positional argument. Its message omits the argument,
 // which may be a URL with a password.
-type ArgError struct{ Arg string }
+type ArgError struct {
+	Arg string // the text of the unexpected positional argument
+}
 
 // Error returns a message that does not include the argument.
 func (ArgError) Error() string {

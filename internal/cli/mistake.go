@@ -18,6 +18,7 @@ const nodesAdvice = "the host, port, password and database belong in -nodes, as 
 // probably a host, as for redis-cli. The message omits it, because it may contain a password.
 type helpWordError struct{ word string }
 
+// Error explains that -h takes no value, and that a host belongs in -nodes.
 func (helpWordError) Error() string {
 	return "flag -h prints the help and takes no value: " + nodesAdvice
 }

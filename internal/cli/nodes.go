@@ -31,7 +31,7 @@ type NodeSet struct {
 	Count   int      // number of nodes; a URL with shards=3 has three
 	URLs    []string // addresses of the nodes, for KindRemote only; may contain passwords
 	Project string   // the Docker Compose project, for KindCompose
-	fromEnv bool     // the addresses came from NodesEnv
+	fromEnv bool     // the addresses came from $REDLOCK_NODES, because -nodes was not given
 
 	Certificates redisaddr.Certificates // for the URLs with TLS; set by TLSFlags.Load
 }
@@ -43,7 +43,7 @@ const NodesEnv = "REDLOCK_NODES"
 // envValue is the value of -nodes that stands for NodesEnv.
 const envValue = "env"
 
-// source returns the origin of s, for use in error messages.
+// source returns "REDLOCK_NODES" or "flag -nodes", whichever supplied s, to start an error message.
 func (s NodeSet) source() string {
 	if s.fromEnv {
 		return NodesEnv
@@ -91,8 +91,7 @@ func parseLocalSet(text string) (NodeSet, error) {
 	return NodeSet{Kind: kind, Count: n}, nil
 }
 
-// parseRemoteSet combines the address lists among values. It replaces "env" with the list in
-// NodesEnv.
+// parseRemoteSet combines the address lists among values. It replaces "env" with the list in $REDLOCK_NODES.
 func parseRemoteSet(values []string) (NodeSet, error) {
 	lists := slices.DeleteFunc(slices.Clone(values), isLocalSet)
 	if i := slices.IndexFunc(lists, func(list string) bool { return strings.TrimSpace(list) == envValue }); i >= 0 {

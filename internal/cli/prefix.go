@@ -19,7 +19,7 @@ const PrefixEnv = "REDLOCK_PREFIX"
 // A Prefix is a key prefix and its origin.
 type Prefix struct {
 	Text    string // the value for Config.KeyPrefix
-	FromEnv bool   // Text came from PrefixEnv, and is not empty
+	FromEnv bool   // the prefix came from $REDLOCK_PREFIX, not from -prefix, and is not empty
 }
 
 // PrefixFlag defines the -prefix flag, whose default is the value of [PrefixEnv].
@@ -92,8 +92,8 @@ func isInvisible(r rune) bool {
 	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
-// CheckPrefix returns an error if p lacks the hash tag that a Cluster without shards=3 requires, or
-// if CheckShardPrefix rejects p.
+// CheckPrefix returns an error if p lacks the hash tag that a Cluster without shards=3 requires, or if
+// p would break the hash tags that shards add.
 func (s NodeSet) CheckPrefix(p Prefix) error {
 	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
 	if i < 0 || keyname.HasHashTag(p.Text) {

@@ -26,8 +26,11 @@ func Printable(text string) string {
 
 // wrapWriter wraps long lines and replaces unprintable characters. Each write must
 // consist of whole lines.
-type wrapWriter struct{ to io.Writer }
+type wrapWriter struct {
+	to io.Writer // gets the text, with long lines broken and unprintable characters replaced
+}
 
+// Write writes p with lines broken at LineWidth and unprintable characters replaced. It returns len(p).
 func (f wrapWriter) Write(p []byte) (int, error) {
 	var b strings.Builder
 	for line := range strings.Lines(string(p)) {

@@ -76,8 +76,7 @@ func (n TLSNode) RequireClientCertificates(t *testing.T) {
 	n.Configure(t, "tls-auth-clients", "yes")
 }
 
-// Configure changes a setting of the servers that hold keys. It must precede
-// RequireClientCertificates.
+// Configure changes a setting of the servers that hold keys. It must precede RequireClientCertificates.
 func (n TLSNode) Configure(t *testing.T, name, value string) {
 	t.Helper()
 	for _, s := range n.members {
