@@ -16,7 +16,7 @@ const nodesAdvice = "the host, port, password and database belong in -nodes, as 
 
 // A helpWordError reports that -h was followed by a word. Unless the word is a help topic, it is
 // probably a host, as for redis-cli. The message omits it, because it may contain a password.
-type helpWordError struct{ word string }
+type helpWordError struct{ argAfterH string }
 
 // Error explains that -h takes no value, and that a host belongs in -nodes.
 func (helpWordError) Error() string {

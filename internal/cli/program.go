@@ -60,7 +60,7 @@ func (p Program) Run(args []string, c Console) int {
 	if stray, ok := errors.AsType[ArgError](err); ok && slices.Contains(names, stray.Arg) {
 		err = fmt.Errorf("command %q must come before the flags: %s %[1]s [flags]", stray.Arg, c.Program)
 	}
-	if help, ok := errors.AsType[helpWordError](err); ok && p.Help(help.word) != "" {
+	if help, ok := errors.AsType[helpWordError](err); ok && p.Help(help.argAfterH) != "" {
 		err = flag.ErrHelp
 	}
 	switch {
