@@ -18,7 +18,7 @@ type aim struct {
 	Scene   string   `json:"scene"`             // name of the scenario
 	Who     string   `json:"who,omitempty"`     // library name; if empty, quorumlock
 	Against string   `json:"against,omitempty"` // if set, Value is a ratio to this library's result
-	Metric  string   `json:"metric"`            // name of the metric, as in figures.metrics
+	Metric  string   `json:"metric"`            // name of the metric that the target is for
 	Value   *float64 `json:"value"`             // the measured result; nil if there is none
 	Unit    string   `json:"unit"`              // of Value and Goal; "×" for a ratio
 	AtLeast bool     `json:"at_least"`          // whether Goal is a minimum rather than a maximum
@@ -73,7 +73,7 @@ func (a aim) format(v *float64) string {
 	return formatMetric(a.Metric, v)
 }
 
-// fairTables returns the table of the targets of Config.Fair, or nil if it is empty.
+// fairTables returns the table of the performance targets for quorumlock's Config.Fair, or nil if there are none.
 func (r comparison) fairTables() []output.Table {
 	t := output.Table{Title: "Targets of Config.Fair", Head: []string{"", "measured", "target", "result"}, TextColumns: 1, Notes: []string{
 		"The targets assume five nodes and an otherwise idle machine. A miss does not affect the exit status.",

@@ -13,15 +13,15 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 )
 
-// renewals records renewal intervals, failed renewals and lost leases.
+// renewals records the renewal intervals, failed renewals and lost leases of a measurement in the alive mode.
 type renewals struct {
 	lost atomic.Int64 // number of leases that ended without a release
 
-	mu         sync.Mutex           // guards the fields below
+	mu         sync.Mutex           // guards last, intervals, failed and firstError
 	last       map[string]time.Time // each key's latest successful renewal
 	intervals  load.Durations       // times between a key's renewals; not recorded while the histogram is nil
 	failed     int64                // number of failed renewals
-	firstError string               // of the first failed renewal
+	firstError string               // error message of the first failed renewal
 }
 
 // renewed records an attempt to renew key. It is the hook for peer.Trace.Renewed.
@@ -56,8 +56,8 @@ func (r *renewals) failures() (int64, string) {
 	return r.failed, r.firstError
 }
 
-// openHolder returns one warmed-up locker for leases of t.TTL. The caller must
-// close the returned lockers, even on error.
+// openHolder opens and warms up the one locker that holds the leases of the alive or idle mode, with a TTL
+// of t.TTL. The caller must close the returned lockers, even on error.
 func (t task) openHolder(ctx context.Context, lock peer.Library, trace peer.Trace) ([]peer.Locker, error) {
 	t.Site.TTL, t.Site.Trace = t.TTL, trace
 	l, err := lock.Open(t.Site)

@@ -23,7 +23,7 @@ const (
 	chartLine    = 16  // distance between lines of notes
 )
 
-// A chart is the layout of the SVG chart.
+// A chart is the layout of the SVG bar chart (-svg), which shows the throughput in the uncontended mode.
 type chart struct {
 	Description string      // the chart's values, for screen readers
 	Columns     []chartText // one heading for each number of servers
@@ -33,10 +33,10 @@ type chart struct {
 	Height      int         // of the image, in pixels
 }
 
-// A chartText is a line of text in the column at X, with its baseline at Y.
+// A chartText is a heading, label or line of notes in the SVG chart, with its position.
 type chartText struct {
-	Text string
-	X, Y int // in pixels: X is the column's position, and Y the text's baseline
+	Text string // the text to draw
+	X, Y int    // in pixels: X is the column's position, and Y the text's baseline
 }
 
 // A chartBar is one library's throughput in the SVG chart, as a labeled bar.

@@ -9,9 +9,9 @@ import (
 // chartMetric is the metric that the SVG chart shows.
 const chartMetric = "cycles_per_s"
 
-// selectRows returns the rows of a scenario that the chart shows: one for each library and number of
-// servers. For quorumlock, that is the first variant in peer.All, which starts with the defaults. For
-// other libraries, it is the fastest. If only one library was measured, all rows are shown.
+// selectRows returns the rows of a scenario that the SVG chart shows: one for each Go module and number of
+// servers. For quorumlock, that is its first row in the order of peer.All, which starts with the defaults. For
+// other modules, it is the fastest. If only one module was measured, all rows are shown.
 func (r comparison) selectRows(rows []row) (shown []row) {
 	if !r.comparesLibraries() {
 		return rows
@@ -28,15 +28,16 @@ func (r comparison) selectRows(rows []row) (shown []row) {
 	return shown
 }
 
-// comparesLibraries reports whether the uncontended mode measured more than one library.
+// comparesLibraries reports whether the uncontended mode measured more than one Go module, rather than only
+// different settings of one. If so, the SVG chart shows one bar per module and number of servers in each scenario.
 func (r comparison) comparesLibraries() bool {
 	return slices.ContainsFunc(r.scenesOf(modeUncontended), func(sc sceneResult) bool {
 		return slices.ContainsFunc(sc.Rows, func(other row) bool { return other.module() != sc.Rows[0].module() })
 	})
 }
 
-// serverCounts returns the distinct numbers of servers that the libraries used
-// in the uncontended mode, in ascending order.
+// serverCounts returns the distinct numbers of servers that the libraries used in the uncontended mode, in
+// ascending order. The SVG chart has a column for each.
 func (r comparison) serverCounts() (counts []int) {
 	for _, sc := range r.scenesOf(modeUncontended) {
 		for _, row := range sc.Rows {
@@ -47,7 +48,7 @@ func (r comparison) serverCounts() (counts []int) {
 	return slices.Compact(counts)
 }
 
-// serversOf returns the number of servers that the row's library used.
+// serversOf returns the number of servers that the row's library used: all, or 1 for a single-node library.
 func (r comparison) serversOf(row row) int {
 	if lock, _ := peer.Named(row.Who); lock.Single {
 		return 1
@@ -61,5 +62,5 @@ func (r row) module() string {
 	return lock.Module
 }
 
-// isOwn reports whether the row's library is a variant of quorumlock.
+// isOwn reports whether the row's library is quorumlock, with any settings.
 func (r row) isOwn() bool { return r.module() == peer.All[0].Module }

@@ -1,12 +1,22 @@
-// Package compare implements the compare command, which benchmarks several lock libraries in the
-// same scenarios and reports the results as text, JSON, Markdown, HTML or an SVG chart.
+// Package compare implements the compare command, which benchmarks several lock libraries in the same
+// scenarios and reports the results as text, JSON, Markdown, HTML or an SVG chart. A library is an entry of
+// peer.All: a Go module with particular settings. One module, such as quorumlock, can have several entries.
 //
-// A scenario, or scene, is a workload, and a mode is a family of scenarios that -modes selects. A
-// cycle is one acquire and release; a handover is a grant to a worker other than the previous
-// holder. A step plans one measurement: one library ("who") in one scenario, in one repetition,
-// with one go-redis connection pool. A contest runs each step as a task in a child process, which
-// returns figures. A metric is one named number in them. The report is a comparison: it has a row
-// for each scenario and library, which summarizes the repetitions, and aims (performance targets).
+// A scenario, or scene, is a workload in which workers (goroutines) lock keys through lockers (clients). A
+// cycle is one acquire and release; a handover is a grant to a worker other than the previous holder. A mode
+// is a family of scenarios that -modes selects:
+//   - limit: the redis-benchmark tool measures how many cycles per second the servers allow, without a library.
+//   - uncontended: each worker locks its own keys. To this workload, the rtt mode adds network latency, the
+//     busy mode adds workers that wait for a held key, and the fault mode adds killed or suspended servers.
+//   - contended and waiting: all workers compete for one key. The waiting mode holds it longer.
+//   - wakeup: one locker waits for another's key, to time the delay from the release to the grant.
+//   - alive and idle: one locker holds many leases. It renews them only in the alive mode.
+//
+// A step plans one measurement, or run: one library ("who") in one scenario, in one repetition, with one
+// go-redis connection pool. A contest runs each step as a task in a child process, which returns figures. A
+// metric is one named number in them, and a part is a map of related figures by JSON name. The constant
+// unknown (-1) stands for a number that could not be read. The report is a comparison: it has a row for each
+// scenario and library, which summarizes the repetitions, a chapter for each mode, and aims (performance targets).
 package compare
 
 import (
@@ -29,7 +39,7 @@ import (
 type compareSettings struct {
 	nodes   cli.NodeSet    // -nodes: the servers to measure on; spawn:5 by default
 	length  time.Duration  // -d: the usual duration of a measurement
-	durable bool           // nodes lose no data in a restart
+	durable bool           // -durable: the user asserts that nodes lose no data in a restart
 	json    string         // file for the JSON report; "-" for stdout, "" for none
 	modes   []string       // the selected modes, in execution order
 	peers   []peer.Library // the selected libraries
@@ -42,7 +52,7 @@ type compareSettings struct {
 	svg     string         // file for the SVG chart; "" for none
 	write   string         // existing Markdown file whose tables to replace; "" for none
 
-	allowUnidentified bool         // quorumlock lets nodes vote that hide their identity or eviction policy
+	allowUnidentified bool         // quorumlock may use servers that do not report their ID or eviction policy
 	warnings          cli.Warnings // about suspicious command-line arguments, to be printed
 }
 
@@ -122,8 +132,8 @@ func (s *compareSettings) distinctFiles() error {
 	return nil
 }
 
-// checkNodeKind rejects flags that the selected kind of nodes does not support. An unsupported mode
-// is an error if named is set, meaning that -modes was given. Otherwise it is removed from s.modes.
+// checkNodeKind rejects flags that the kind of nodes (embedded, spawn or remote) does not support. An unsupported
+// mode is an error if named is set, meaning that -modes was given. Otherwise it is removed from s.modes.
 func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
 		return errors.New("flag -write: results from embedded servers are not representative: use -nodes spawn:5")

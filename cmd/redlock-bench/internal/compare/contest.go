@@ -170,7 +170,8 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// runStep runs the workload of s. It starts new servers unless the user supplied server URLs.
+// runStep runs the workload of s with keys under prefix. It starts new servers unless the user supplied
+// server URLs. down lists the indexes of the servers that are known to be unavailable.
 func (c contest) runStep(ctx context.Context, s step, prefix string, down []int) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {

@@ -26,15 +26,15 @@ type figures struct {
 	Cycle   *load.Latency `json:"cycle,omitempty"`   // latency of the whole cycles
 
 	Cost      part `json:"cost_per_cycle,omitempty"` // CPU time, allocations and traffic per cycle
-	Others    part `json:"others,omitempty"`         // CPU use of other programs
-	Contended part `json:"contended,omitempty"`      // fairness, if all workers share one key
+	Others    part `json:"others,omitempty"`         // CPU cores that other programs used meanwhile
+	Contended part `json:"contended,omitempty"`      // handovers, waits and each worker's share of the one key
 	WakeUp    part `json:"wakeup,omitempty"`         // time from a release to the waiter's grant
 	Fault     part `json:"fault,omitempty"`          // results before, during and after a fault
-	Alive     part `json:"alive,omitempty"`          // number and cost of renewals
-	Idle      part `json:"idle,omitempty"`           // cost of holding leases without renewal
+	Alive     part `json:"alive,omitempty"`          // alive mode: renewals' count, intervals, CPU and memory use
+	Idle      part `json:"idle,omitempty"`           // idle mode: CPU use while holding leases, and leases lost
 }
 
-// A part is a group of related results, keyed by JSON name.
+// A part is a JSON object nested in a measurement's figures. It maps names such as "client_cpu_us" to results.
 type part map[string]any
 
 // metricNames maps JSON names to metric names where the two differ.
@@ -43,8 +43,8 @@ var metricNames = map[string]string{
 	"interval_p50_s": "renewal_interval_p50_s", "interval_longest_s": "renewal_interval_longest_s",
 }
 
-// metrics flattens the numeric results into a map with keys such as acquire_p99_us. Keys are
-// prefixed with the names of enclosing objects, except for fields of type part.
+// metrics flattens the numeric results into a map with keys such as acquire_p99_us. Keys are prefixed with
+// the names of enclosing JSON objects, except for the objects of f's map fields, such as Cost and Fault.
 func (f *figures) metrics() map[string]float64 {
 	found := make(map[string]float64)
 	text, err := json.Marshal(f)

@@ -52,8 +52,8 @@ func (t task) holdIdle(ctx context.Context, lock peer.Library) (lockers []peer.L
 	return lockers, f, ctx.Err()
 }
 
-// forEachLease calls do(0) through do(n-1) on at most idleWorkers goroutines and waits for them. It
-// returns the first error, after which it starts no more calls.
+// forEachLease calls do(0) through do(n-1), which each acquire or release a lease of the idle mode, on at most
+// idleWorkers goroutines and waits for them. It returns the first error, after which it starts no more calls.
 func forEachLease(n int, do func(i int) error) error {
 	var first atomic.Pointer[error]
 	load.Parallel(min(n, idleWorkers), func(worker int) error {

@@ -31,8 +31,8 @@ type task struct {
 
 // A taskResult is the output of a child process: either results or an error message.
 type taskResult struct {
-	Figures *figures
-	Error   string
+	Figures *figures // the measurement's results; nil if it failed
+	Error   string   // why the measurement failed; "" on success
 }
 
 const (
@@ -128,8 +128,8 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	return f, err
 }
 
-// countLeftovers returns the number of lock keys on the servers that were not killed, or
-// nil if another server is down or a scan fails.
+// countLeftovers returns the number of lock keys that a measurement left behind on the servers. It skips
+// servers that the fault mode killed, and returns nil if another server is down or a scan fails.
 func (t task) countLeftovers(ctx context.Context, m meter) *int {
 	count := 0
 	for i, d := range m.servers {

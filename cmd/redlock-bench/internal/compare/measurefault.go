@@ -60,7 +60,7 @@ func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, err
 	return x, undone
 }
 
-// forEachTarget calls do in parallel on the server processes of the first t.Nodes nodes.
+// forEachTarget calls do in parallel on the server processes to kill, suspend or resume: the first t.Nodes.
 func (t task) forEachTarget(do func(*process.Process) error) error {
 	return load.Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
 		p, err := process.NewProcess(int32(t.PIDs[i]))
@@ -71,7 +71,7 @@ func (t task) forEachTarget(do func(*process.Process) error) error {
 	})
 }
 
-// An interval summarizes the cycles that ended in one period of a fault measurement.
+// An interval summarizes the cycles that ended in one period before, during or after a fault in the fault mode.
 type interval struct {
 	Seconds float64       `json:"seconds"`           // length of the interval
 	Cycles  int64         `json:"cycles"`            // successful cycles that ended in the interval
@@ -93,9 +93,9 @@ func summarizeInterval(c *load.Pool, from, to time.Duration, hanging []load.Call
 	return interval{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
 }
 
-// addExtremes adds to x the durations of the longest calls during a fault,
-// including calls still in flight when the fault ended. It also counts the
-// calls that had been in flight for at least a second at that time.
+// addExtremes records in x, the figures of a fault in the period [from, to), how long the slowest acquire and
+// release blocked during the fault. That includes the calls in hanging, which were still in flight at its end. It
+// also records, as "unfinished", how many of those had by then been in flight for at least a second.
 func addExtremes(c *load.Pool, x part, hanging []load.Call, from, to time.Duration) {
 	acquire, release, unfinished := time.Duration(0), time.Duration(0), 0
 	for _, y := range c.Between(from, to) {

@@ -24,8 +24,8 @@ type meter struct {
 // seconds. Unavailable values are negative.
 type reading struct {
 	at            time.Duration // when the reading was taken, as time since the load began
-	own, others   float64       // CPU time: own of this process, others of unrelated programs
-	spawned       float64       // CPU time of the servers that this program spawned
+	own, others   float64       // CPU seconds so far: own of this process, others of unrelated programs
+	spawned       float64       // CPU seconds so far of the servers that this program spawned, or unknown
 	allocs, bytes uint64        // this process's heap allocations: allocs is their number, bytes their total size
 	servers       []serverInfo  // each server's INFO counters
 }
@@ -85,7 +85,7 @@ func serverCPU(from, to reading) float64 {
 	return growth(from.servers, to.servers, "used_cpu_sys", "used_cpu_user")
 }
 
-// costOf returns the resource usage per cycle between two readings, or nil if cycles is zero.
+// costOf returns the CPU time, allocations and traffic per cycle between two readings, or nil if cycles is zero.
 func costOf(from, to reading, cycles int64) part {
 	if cycles == 0 {
 		return nil
@@ -106,8 +106,8 @@ func costOf(from, to reading, cycles int64) part {
 	return c
 }
 
-// othersOf returns the average number of cores that other programs used between two readings, or
-// nil if it is unknown. Local servers that this program did not start count as other programs.
+// othersOf returns, under the key "cores", the average number of cores that other programs used between two
+// readings, or nil if it is unknown. Local servers that this program did not start count as other programs.
 func othersOf(from, to reading) part {
 	if from.others < 0 || to.others < 0 {
 		return nil

@@ -50,8 +50,8 @@ func probe(ctx context.Context, set cli.NodeSet) health {
 	return errs
 }
 
-// awaitRecovery probes the servers while needsRecovery(previous) is true, until ctx is done or
-// outageLimit has passed. h is their current health, and it returns the latest.
+// awaitRecovery waits while a majority of the servers is down, or any server that was up in previous is down. It
+// gives up when ctx is done or outageLimit has passed. h is the servers' current health, and it returns the latest.
 func (h health) awaitRecovery(ctx context.Context, set cli.NodeSet, previous health) health {
 	deadline := time.Now().Add(outageLimit)
 	for h.needsRecovery(previous) && ctx.Err() == nil && time.Now().Before(deadline) {
@@ -107,7 +107,7 @@ func (h health) checkStep(s step) error {
 	return h.checkQuorum()
 }
 
-// nodesDown returns the numbers, from 1, of the servers that failed either probe.
+// nodesDown returns the numbers, from 1, of the servers that were unavailable before or after a measurement.
 func nodesDown(before, after health) (numbers []int) {
 	for i := range before {
 		if before[i] != nil || after[i] != nil {

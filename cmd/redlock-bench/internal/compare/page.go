@@ -87,7 +87,7 @@ func (sc sceneResult) bars(metric string) bars {
 	return b
 }
 
-// curves returns each library's throughput curve for the first repetition of sc.
+// curves returns each library's throughput over time in the first repetition of sc, a scenario of the fault mode.
 func (r comparison) curves(sc sceneResult) (all []curve) {
 	for _, t := range r.Measurements {
 		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
@@ -126,8 +126,8 @@ const (
 	markerTo   = "<!-- redlock-bench compare: to here -->"
 )
 
-// checkDocument returns an error unless the named file is writable and contains
-// the markers. It returns nil if name is empty.
+// checkDocument returns an error unless the Markdown file named by -write is writable and contains the two
+// HTML comment lines between which the report is to be inserted. It returns nil if name is empty.
 func checkDocument(name string) error {
 	if name == "" {
 		return nil
@@ -146,8 +146,8 @@ func checkDocument(name string) error {
 	return nil
 }
 
-// updateDocument writes the report between the markers of the named Markdown file. It does nothing if
-// name is empty. If the comparison is incomplete, it returns an error and leaves the file unchanged.
+// updateDocument writes the report between the lines markerFrom and markerTo of the Markdown file named by -write.
+// It does nothing if name is empty. If the comparison is incomplete, it returns an error and changes nothing.
 func (r comparison) updateDocument(name string) error {
 	if name == "" {
 		return nil
@@ -174,8 +174,8 @@ func (r comparison) updateDocument(name string) error {
 	return os.WriteFile(name, text, 0o644)
 }
 
-// replaceMarked returns a copy of text with the content between its markers
-// replaced by figures. The markers must appear in order, exactly once each.
+// replaceMarked returns a copy of the Markdown text in which figures, the new report, replaces the content between
+// the HTML comment lines markerFrom and markerTo. It fails unless they appear in order, exactly once each.
 func replaceMarked(text, figures []byte) ([]byte, error) {
 	from, to := []byte(markerFrom+"\n"), []byte(markerTo+"\n")
 	before, rest, begins := bytes.Cut(text, from)

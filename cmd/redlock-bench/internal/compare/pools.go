@@ -14,14 +14,14 @@ const (
 	poolLarger  = "larger"
 )
 
-// A pool says which of two go-redis connection pools a measurement used. It is zero if there is
-// only one.
+// A pool says which go-redis connection pool a measurement used. If calls would wait for the default pool's
+// connections, a library is measured with both that and a larger pool. Otherwise the pool is the zero value.
 type pool struct {
 	Pool     string `json:"pool,omitempty"`      // go-redis's "default" pool, or a "larger" one that fits all calls
 	PoolSize int    `json:"pool_size,omitempty"` // connections in the larger pool, per client and node
 }
 
-// pools returns the pools with which to measure the named library in sc.
+// pools returns the connection pools to measure library who with in sc: the default and, if needed, a larger one.
 func (s compareSettings) pools(sc scenario, who string) []pool {
 	clients := max(1, sc.Lockers)
 	calls := (sc.Workers + sc.Beside + clients - 1) / clients
@@ -32,7 +32,7 @@ func (s compareSettings) pools(sc scenario, who string) []pool {
 	return []pool{{Pool: poolDefault}, {Pool: poolLarger, PoolSize: calls}}
 }
 
-// poolMetric returns the metric by which pools are compared in mode. Higher is better.
+// poolMetric returns the metric that decides which connection pool did better in mode. Higher is better.
 func poolMetric(mode string) string {
 	switch mode {
 	case modeContended, modeWaiting:
@@ -67,8 +67,8 @@ func (s compareSettings) choosePools(all measurements) (chosen, other measuremen
 	return chosen, other
 }
 
-// poolMedian returns a library's median result with the named pool, or unknown
-// if no run succeeded. Like a row, it omits failed and hung runs.
+// poolMedian returns a library's median rate of cycles or handovers (see poolMetric) in sc with the named
+// connection pool, or unknown (-1) if no run succeeded. It omits failed and hung runs.
 func (all measurements) poolMedian(sc scenario, who, name string) float64 {
 	runs := slices.DeleteFunc(slices.Clone(all), func(t measurement) bool { return t.Pool != name })
 	if m := median(runs.metricsOf(sc.Name, who), poolMetric(sc.Mode)); m != nil {
@@ -77,8 +77,8 @@ func (all measurements) poolMedian(sc scenario, who, name string) float64 {
 	return unknown
 }
 
-// poolNotes returns a note that names each library's better pool in sc, and one
-// for each library whose other pool had overlaps or no result.
+// poolNotes returns a note that names each library's better connection pool in sc, and one for each library
+// whose other pool had no result or had overlaps (two workers holding one key).
 func (r comparison) poolNotes(sc sceneResult) []string {
 	var winners, problems []string
 	for _, row := range sc.Rows {

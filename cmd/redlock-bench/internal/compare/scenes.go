@@ -35,7 +35,7 @@ type scenario struct {
 	WarmUp, Length    time.Duration // the load runs unmeasured for WarmUp, and is then measured for Length
 
 	Act           nodes.Fault   // how to fault nodes after the measured period: kill or suspend; "" for no fault
-	Nodes         int           // number of nodes to fault or, in limit mode, to benchmark
+	Nodes         int           // number of nodes to kill or suspend or, in the limit mode, to benchmark
 	Faulty, After time.Duration // the fault lasts for Faulty; once nodes resume, the load runs for After
 
 	Stopped int // number of nodes that are suspended throughout the measured period
@@ -43,7 +43,7 @@ type scenario struct {
 	Leases int           // number of leases that one locker renews or holds idle
 	TTL    time.Duration // TTL of the leases in the alive and idle modes
 
-	subjects []string      // names of the libraries or tool to measure
+	subjects []string      // names of the libraries to measure, or "redis-benchmark" in the limit mode
 	rtt      time.Duration // latency added to each round trip
 }
 
@@ -112,8 +112,8 @@ func (s compareSettings) limits() (all []scenario) {
 	return all
 }
 
-// limitName returns the name of the limit scenario for the given node and
-// worker counts. All worker counts above 1 map to standardWorkers.
+// limitName returns the name of the scenario in which redis-benchmark measures the servers' throughput limit
+// for the given node and worker counts. All worker counts above 1 map to standardWorkers.
 func limitName(nodes, workers int) string {
 	if workers > 1 {
 		workers = standardWorkers
@@ -210,8 +210,8 @@ func (s compareSettings) alive() (all []scenario) {
 	return all
 }
 
-// idle returns one scenario per lease count in which the leases are only held,
-// for the same libraries as alive.
+// idle returns one scenario per lease count in which the leases are held but not renewed. Like the alive
+// mode, it measures only the libraries that report renewals.
 func (s compareSettings) idle() (all []scenario) {
 	for _, n := range s.leases {
 		// The first lease must outlast the other acquires, the measurement and

@@ -21,28 +21,29 @@ type comparison struct {
 	Libraries    []contestant       `json:"implementations"` // the selected libraries and their versions
 	Scenes       []sceneResult      `json:"scenes"`          // one for each scenario that ran
 	Aims         []aim              `json:"aims"`            // performance targets and their measured values
-	Measurements measurements       `json:"measurements"`    // raw data for Scenes and Aims
+	Measurements measurements       `json:"measurements"`    // the single runs that the report summarizes
 
-	Stopped    string       `json:"stopped,omitempty"`                 // the outage that ended the comparison early
+	Stopped    string       `json:"stopped,omitempty"`                 // the server outage that ended it early, if any
 	OtherPool  measurements `json:"other_pool_measurements,omitempty"` // runs with the slower connection pool
 	StrictCost []strictCost `json:"strict_cost,omitempty"`             // Strict's overhead, per scenario
 }
 
 // comparisonSettings holds the flag values recorded in the report.
 type comparisonSettings struct {
-	Nodes       string  `json:"nodes"`       // embedded, spawn or remote
+	Nodes       string  `json:"nodes"`       // kind of servers: embedded, spawn or remote
 	Count       int     `json:"nodes_count"` // number of nodes
 	Repetitions int     `json:"repetitions"` // how many times each measurement is taken
 	LengthS     float64 `json:"length_s"`    // -d: the usual duration of a measurement, in seconds
 	Quick       bool    `json:"quick"`       // -quick: fewer and shorter measurements
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // quorumlock lets nodes vote that hide their identity
+	// AllowUnidentified means that quorumlock may use servers that do not report a server ID, as when INFO is denied.
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 }
 
 // A contestant is a benchmarked library and its version.
 type contestant struct {
 	peer.Library
-	Version string `json:"version"` // of the library's Go module
+	Version string `json:"version"` // version of the library's Go module
 }
 
 // A measurement is the result of one run of one library in one scenario.
@@ -66,7 +67,7 @@ type sceneResult struct {
 	Title   string  `json:"title"`            // the scenario's display name
 	Workers int     `json:"workers"`          // number of goroutines that lock, in all clients together
 	Lockers int     `json:"lockers"`          // number of clients
-	Leases  int     `json:"leases,omitempty"` // number of leases held in the alive and idle modes
+	Leases  int     `json:"leases,omitempty"` // leases held at once: renewed (alive mode) or only held (idle)
 	RTTMS   float64 `json:"rtt_ms,omitempty"` // latency added to each round trip
 	Rows    []row   `json:"rows"`             // one per library
 }
@@ -91,9 +92,9 @@ type row struct {
 
 // A spread summarizes one metric across repetitions.
 type spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
+	Median float64 `json:"median"` // the metric's median over the repetitions
+	Min    float64 `json:"min"`    // the metric's lowest value in any repetition
+	Max    float64 `json:"max"`    // the metric's highest value in any repetition
 }
 
 // baseline is the library against which ratios are computed.
@@ -111,7 +112,7 @@ func (all measurements) metricsOf(scenario, who string) map[int]map[string]float
 	return found
 }
 
-// median returns the median of metric across repetitions, or nil if no repetition has it.
+// median returns the median of metric in mine, which holds each repetition's metrics, or nil if none has it.
 func median(mine map[int]map[string]float64, metric string) *float64 {
 	var values []float64
 	for _, run := range mine {
@@ -136,7 +137,7 @@ func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 	return medianOf(ratios(mine, theirs, metric))
 }
 
-// ratios returns mine/theirs for each repetition in which both have metric.
+// ratios divides metric in mine by metric in theirs, both keyed by repetition, for each repetition that has both.
 func ratios(mine, theirs map[int]map[string]float64, metric string) (values []float64) {
 	for rep, run := range mine {
 		if v, is := run[metric]; is && theirs[rep][metric] != 0 {
@@ -169,7 +170,8 @@ func (s compareSettings) score(all measurements) (results []sceneResult) {
 	return results
 }
 
-// limitOf returns redis-benchmark's metrics for the number of nodes that the named library uses.
+// limitOf returns, keyed by repetition, the metrics of the redis-benchmark runs to compare library who with: those
+// on as many nodes as it uses, with one worker if workers is 1 and with standardWorkers otherwise.
 func (all measurements) limitOf(who string, nodes, workers int) map[int]map[string]float64 {
 	if lock, _ := peer.Named(who); lock.Single {
 		nodes = 1

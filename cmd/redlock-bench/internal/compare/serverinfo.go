@@ -36,7 +36,7 @@ func readInfo(ctx context.Context, d nodes.Direct, sections ...string) serverInf
 	return info
 }
 
-// readServers calls read concurrently for each server, with a timeout.
+// readServers calls read concurrently with each server's index and a timeout, and returns the INFO fields by index.
 func (m meter) readServers(ctx context.Context, read func(ctx context.Context, i int) serverInfo) []serverInfo {
 	all := make([]serverInfo, len(m.servers))
 	load.Parallel(len(all), func(i int) error {
@@ -93,7 +93,7 @@ func (info serverInfo) countOwnQuery() {
 	}
 }
 
-// counter returns a numeric field, or NaN if there is none.
+// counter returns the named INFO field as a number, or NaN if it is missing or not a finite number.
 func (info serverInfo) counter(name string) float64 {
 	n, err := strconv.ParseFloat(info[name], 64)
 	if err != nil || math.IsInf(n, 0) {

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// A strictCost compares quorumlock-strict with quorumlock in one scenario.
+// A strictCost shows how Config.Strict changes the throughput and CPU time of quorumlock in one scenario.
 type strictCost struct {
 	Scene  string                 `json:"scene"`  // name of the scenario
 	Title  string                 `json:"title"`  // the scenario's display name

@@ -15,8 +15,8 @@ import (
 // A chapter defines the report section for one mode. Chapters are loaded from pages/tables.json.
 type chapter struct {
 	Mode, Title string        // Mode is the family of scenarios shown, and Title the section's heading
-	Tables      [][][2]string // for each table, its columns as {heading, name passed to row.cell}
-	Subtitles   []string      // one per table, or none
+	Tables      [][][2]string // for each table, its columns as {heading, metric or other value to show}
+	Subtitles   []string      // appended to the title of each of the chapter's tables; nil for none
 	Notes       []string      // printed below the last table
 	Bars        string        // metric to show as a bar chart; "" for none
 }

@@ -65,7 +65,7 @@ func (s compareSettings) waiting() (all []scenario) {
 	return all
 }
 
-// waitingName returns the name of the waiting scenario with these parameters.
+// waitingName returns the name of a scenario of the waiting mode, in which stopped is the number of suspended nodes.
 func waitingName(lockers, workers, stopped int, rtt time.Duration) string {
 	name := fmt.Sprintf("waiting lockers=%d c=%d", lockers, workers)
 	if stopped > 0 {

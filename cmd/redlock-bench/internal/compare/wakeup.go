@@ -31,8 +31,8 @@ func (s compareSettings) wakeUp() []scenario {
 	}}
 }
 
-// measureWakeUp times uncontended cycles, and then as many handovers between two
-// lockers as fit into t.Length.
+// measureWakeUp measures the delay from one locker's release to the other's grant, as many times as fit into
+// t.Length. It first times uncontended cycles, as a reference for that delay.
 func (t task) measureWakeUp(ctx context.Context, lockers []peer.Locker) (f figures, err error) {
 	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
 		return f, err
