@@ -24,12 +24,12 @@ type FakeLocker struct {
 	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
 	ReleaseErr error                                 // returned by every release
 	Lifetime   time.Duration                         // lease duration; 0 means one hour
-	OnBlocked  func(waiting int64)                   // called when Acquire finds the key held; see remainingCalled
+	OnBlocked  func(waiting int64)                   // called when Acquire finds the key held; see acquireReturned
 	OnRelease  func(ctx context.Context, key string) // called on each release
 	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
 	n, waiting      atomic.Int64 // n counts all attempts; waiting counts the Acquire calls in progress
-	remainingCalled atomic.Bool  // set once a holder has called Remaining; enables OnBlocked
+	acquireReturned atomic.Bool  // set once a holder has called Remaining; enables OnBlocked
 }
 
 // A fakeLease is the peer.RenewableLease that a FakeLocker grants. Its KeepAlive does nothing.
@@ -81,7 +81,7 @@ func (f *FakeLocker) Acquire(ctx context.Context, key string) (peer.Lease, error
 		if !errors.Is(err, redlock.ErrHeld) {
 			return l, err
 		}
-		if f.OnBlocked != nil && f.remainingCalled.Load() {
+		if f.OnBlocked != nil && f.acquireReturned.Load() {
 			f.OnBlocked(f.waiting.Load())
 		}
 		select {
@@ -102,7 +102,7 @@ func (l *fakeLease) KeepAlive() {}
 func (l *fakeLease) Fence() fence.Token { return l.fence }
 
 func (l *fakeLease) Remaining() time.Duration {
-	l.remainingCalled.Store(true)
+	l.acquireReturned.Store(true)
 	return time.Until(l.ends)
 }
 
