@@ -1,5 +1,6 @@
 // Package embedded provides an in-process Redis server for trying out locks where Redis is not
-// installed. It is suitable for demonstrations, not for measuring performance.
+// installed. It is suitable for demonstrations, not for measuring performance. It wraps miniredis,
+// which calls a connection a peer, and passes each command to Server.hook before running it.
 package embedded
 
 import (
@@ -32,7 +33,7 @@ type Server struct {
 	runID    string               // the run_id in INFO: random, so that a new Server looks like a restart
 	started  time.Time            // the time from which INFO counts the uptime
 	peers    peers                // the open connections, for CLIENT ID and CLIENT KILL
-	longTTLs longTTLs             // handles the TTLs that are too long for miniredis
+	longTTLs longTTLs             // handles TTLs above 100 years, which could overflow in miniredis
 	stop     chan struct{}        // closed by Close, to end expireKeys
 	running  sync.WaitGroup       // tracks accept and expireKeys; Close waits for both
 }
@@ -83,8 +84,7 @@ func Start(o Options) (*Server, error) {
 // Addr returns the TCP address that the server listens on.
 func (e *Server) Addr() *net.TCPAddr { return e.listener.Addr().(*net.TCPAddr) }
 
-// Close stops the server, closes its connections and waits for their handlers
-// to return. It must be called only once.
+// Close stops the server, closes its connections and waits for their handlers. It must be called only once.
 func (e *Server) Close() error {
 	close(e.stop)
 	err := e.listener.Close()
@@ -124,8 +124,7 @@ func (e *Server) expireKeys() {
 	}
 }
 
-// hook implements the commands that miniredis lacks. It reports whether it
-// handled the command; if not, miniredis runs it.
+// hook implements the commands that miniredis lacks. If it returns false, miniredis runs the command.
 func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
 	if command == identifyCommand && len(args) == 1 {
 		return e.peers.identify(p, args[0])

@@ -18,11 +18,11 @@ const longestTTL = int64(100 * 365 * 24 * time.Hour / time.Millisecond)
 // longTTLs extends SET PX and PTTL to TTLs above longestTTL (100 years), which could overflow in
 // miniredis. It ignores the database number, because lockers use only one.
 type longTTLs struct {
-	excess    sync.Map // by key, the milliseconds (int64) that the last long SET PX had above longestTTL
-	forwarded sync.Map // set of forward's temporary peers; handle skips their PTTL, to avoid recursion
+	excess    sync.Map // by key, the milliseconds (int64) that were cut off its last overlong TTL; PTTL adds them back
+	forwarded sync.Map // the internal peers that are asking miniredis for its own PTTL, which must not be intercepted
 }
 
-// handle runs a SET PX or PTTL that involves a TTL above longestTTL, and reports whether it did.
+// handle runs a SET PX or PTTL whose TTL is too long for miniredis, and reports whether it did.
 func (l *longTTLs) handle(s *server.Server, p *server.Peer, command string, args []string) bool {
 	switch {
 	case command == "SET" && len(args) == 4 && strings.EqualFold(args[2], "PX"):

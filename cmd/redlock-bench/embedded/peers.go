@@ -32,7 +32,7 @@ type peer struct {
 	gone     chan struct{} // closed after the connection's last command has run
 }
 
-// Read reads the preamble first, and then the client's data.
+// Read returns the synthetic command that tells the server c's ID, and then the client's data.
 func (c *peer) Read(b []byte) (int, error) {
 	if len(c.preamble) > 0 {
 		n := copy(b, c.preamble)
@@ -52,7 +52,7 @@ func (c *peer) isKilled() bool {
 	}
 }
 
-// register assigns conn a client ID and returns a wrapper whose input starts with identifyCommand.
+// register assigns conn a client ID, and returns a wrapper whose first command tells the server that ID.
 func (ps *peers) register(conn net.Conn) net.Conn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -101,8 +101,7 @@ func (ps *peers) lookup(p *server.Peer) *peer {
 	return ps.byPeer[p]
 }
 
-// client implements the CLIENT subcommands that miniredis lacks, and reports
-// whether it handled sub.
+// client implements the CLIENT subcommands that miniredis lacks, and reports whether it handled sub.
 func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) bool {
 	switch {
 	case sub == "ID" && len(args) == 0:

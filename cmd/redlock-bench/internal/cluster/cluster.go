@@ -43,10 +43,10 @@ const serverAdvice = `install Redis or Valkey, as with "apt install redis-server
 
 // Cluster is a set of running nodes.
 type Cluster struct {
-	URLs      []string      // addresses for lockers
+	URLs      []string      // the URL at which lockers reach each node
 	Nodes     []*nodes.Node // for fault injection; nil if the nodes are embedded or remote
-	ClockLead time.Duration // how far a node's timers may jump ahead in one step
-	Durable   bool          // no node loses data while the cluster is in use
+	ClockLead time.Duration // how early an embedded node may expire a key, or 0; lockers allow for it as drift
+	Durable   bool          // whether the nodes are assumed to keep their data, so that restarts need no quarantine
 
 	AllowUnidentified bool // if set, a node that denies INFO passes Inspect, as an "unknown server"
 
@@ -131,7 +131,7 @@ func (c *Cluster) AddProxies(rtt []time.Duration) error {
 	return nil
 }
 
-// addedRTT returns the delay for a node, assigning the values of rtt in rotation.
+// addedRTT returns the round-trip delay that a node's proxy adds. The nodes get the values of rtt in rotation.
 func addedRTT(rtt []time.Duration, node int) time.Duration {
 	if len(rtt) == 0 {
 		return 0
@@ -149,7 +149,7 @@ type NodeState struct {
 	ShortestTTL time.Duration // shortest remaining TTL of the lock keys found, or zero if none is known
 	Scanned     time.Time     // when the inspection ended
 
-	auxiliary []string // keys that may outlive their locks; see Keys
+	auxiliary []string // the auxiliary keys found, such as fence counters, for DeleteAuxiliary
 }
 
 // Inspect queries all nodes directly and concurrently for their server version and
@@ -201,15 +201,13 @@ func (c *Cluster) fillState(ctx context.Context, n cli.Node, prefix string, s *N
 	return err
 }
 
-// deniesInfo reports whether err rejects INFO itself, rather than a command that precedes it
-// on a new connection.
+// deniesInfo reports whether err rejects INFO itself, not a command that precedes it on a new connection.
 func deniesInfo(err error) bool {
 	denied := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
 	return denied && !strings.Contains(err.Error(), "'select'") && !strings.Contains(err.Error(), "'client")
 }
 
-// DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
-// errors, because those keys expire anyway.
+// DeleteAuxiliary deletes the auxiliary keys that Inspect found. It ignores errors, because they expire anyway.
 func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 	all := cli.ListNodes(c.URLs)
 	for i, s := range found {

@@ -57,8 +57,8 @@ func (c *Cluster) DeleteLocks(ctx context.Context, found []NodeState, prefix str
 	return held, failures
 }
 
-// deleteOnNode deletes locks and their fence counters from n. It returns the lock token of each
-// lock whose TTL was above ExpiryLag.
+// deleteOnNode deletes locks and their fence counters from n. So that the caller can detect leaks, it returns the
+// token of each lock that was still held, by name. It omits locks that were about to expire (within ExpiryLag).
 func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, locks []string) (map[string]string, error) {
 	d, err := c.NewMasterClient(ctx, n, prefix)
 	if err != nil {

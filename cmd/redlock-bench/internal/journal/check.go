@@ -9,8 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
-// Judge returns the verdict of [history.Run.Judge] on all holds, or an error if the
-// temporary file failed.
+// Judge checks all holds with [history.Run.Judge]. It returns an error if the temporary file failed.
 func (j *Journal) Judge() (history.Verdict, error) {
 	all := history.Verdict{Keys: len(j.keys)}
 	for part := range j.Parts() {
@@ -28,8 +27,7 @@ func (j *Journal) Judge() (history.Verdict, error) {
 	return all, j.Err()
 }
 
-// Waits yields each hold with its acquire latency, excluding the wait for other holders, as
-// [history.Waits] does.
+// Waits yields each hold with its acquire latency, excluding the wait for other holders; see [history.Waits].
 func (j *Journal) Waits() iter.Seq2[history.Hold, time.Duration] {
 	return func(yield func(history.Hold, time.Duration) bool) {
 		// A wait depends on only one earlier hold: the last to end, among those with a

@@ -7,10 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/spool"
 )
 
-// Grants records the times at which leases were acquired, in any order.
+// Grants collects the times at which leases were acquired, in any order, to find pauses in locking.
 type Grants struct{ *spool.Spool[time.Duration] }
 
-// NewGrants returns an empty Grants. The caller must close it. For warn, see [spool.New].
+// NewGrants returns an empty Grants, which the caller must close. It calls warn if it falls back
+// from disk to memory.
 func NewGrants(warn func(error)) Grants {
 	return Grants{spool.New(chunkSize, cmp.Compare[time.Duration], warn)}
 }

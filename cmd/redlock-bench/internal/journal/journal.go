@@ -1,8 +1,10 @@
 // Package journal records a lock history that may not fit in memory, and passes it to the checker
 // in package history in parts. The parts give the same results as the whole.
 //
-// A hold is one lease as its holder observed it. A part is a series of one key's holds that can be
-// checked alone. It consists of blocks of consecutive holds, and a cut is where it ends.
+// A hold is one lease as its holder observed it. Its times count from the start of the load. A part is a series of
+// one key's holds that can be checked alone. A cut, where a part ends, can only fall between blocks, which are fixed
+// numbers of consecutive holds. Separately, a [Store] tests fencing: holders append to its lists with their fencing
+// tokens, and it checks each batch of appends, also called a part, for lost, duplicated or reordered writes.
 package journal
 
 import (
@@ -25,20 +27,23 @@ const (
 // A Journal records holds of exclusive locks. Its iterators end early if the temporary
 // file fails, so callers must check Err. It is not safe for concurrent use.
 type Journal struct {
-	records   *spool.Spool[record] // one for each hold
+	records   *spool.Spool[record] // all holds added so far, mostly in a temporary file
 	keys      []string             // the distinct lock keys, in the order first added
 	keyIndex  map[string]int32     // each lock key's index in keys
 	blockSize int                  // number of holds in a full block; tests lower it
 }
 
-// A record is a history.Hold without pointers. Its key is an index into Journal.keys.
+// A record is a history.Hold without pointers, so that it can be stored in the temporary file.
 type record struct {
-	key, holder                             int32         // index into Journal.keys; ID of the worker that held it
-	fence                                   fence.Token   // fencing token, or zero if there is none
-	called, acquired, until, released, lost time.Duration // acquire's call and return; expiry; release; loss
+	key, holder int32       // key indexes Journal.keys; holder is the worker's ID
+	fence       fence.Token // fencing token, or zero if there is none
+	// called and acquired are when the acquire began and returned. until is when the lease's validity
+	// ended, after any renewals. released is when Release was called, and lost is when the holder
+	// noticed a loss. Zero means none.
+	called, acquired, until, released, lost time.Duration
 }
 
-// New returns an empty Journal. The caller must close it. For warn, see [spool.New].
+// New returns an empty Journal, which the caller must close. It calls warn if it falls back from disk to memory.
 func New(warn func(error)) *Journal { return newJournal(chunkSize, blockSize, warn) }
 
 // newJournal returns an empty Journal with the given chunk and block sizes, which tests lower.
@@ -56,8 +61,7 @@ func (j *Journal) compare(a, b record) int {
 	return cmp.Compare(a.acquired, b.acquired)
 }
 
-// Add records h, which must be neither shared nor a slot of a semaphore. Holds may be
-// added in any order.
+// Add records h, which must be neither shared nor a slot of a semaphore. Holds may be added in any order.
 func (j *Journal) Add(h history.Hold) {
 	key, known := j.keyIndex[h.Key]
 	if !known {

@@ -59,7 +59,7 @@ func (j *Journal) partSizes() []int {
 	return append(sizes, joinBlocks(blocks)...)
 }
 
-// A block summarizes consecutive holds of one key.
+// A block holds the span of times and fencing tokens of consecutive holds of one key, to decide where parts can end.
 type block struct {
 	size               int           // number of holds
 	began, ended       time.Duration // began is the first acquisition; ended is the latest end of a hold
@@ -76,7 +76,7 @@ func (b *block) add(h history.Hold) {
 	}
 }
 
-// joinBlocks groups all blocks of one key into parts, and returns their sizes.
+// joinBlocks groups all blocks of one key into parts, and returns the number of holds in each part.
 func joinBlocks(blocks []block) (sizes []int) {
 	minFenceFrom := make([]fence.Token, len(blocks))
 	minFence := fence.Token(math.MaxInt64)

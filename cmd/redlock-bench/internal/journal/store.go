@@ -19,13 +19,13 @@ const storePartSize = 128
 // A Store is safe for concurrent use.
 type Store struct {
 	mu   sync.Mutex                // guards the fields below
-	last map[string]history.Append // each key's last accepted append, unless the key is in the current part
+	last map[string]history.Append // each key's last accepted append, kept until a later part starts from it
 
-	store   *history.Store   // the lists of the current part
+	store   *history.Store   // accepts or rejects the current part's appends by fencing token, and logs those accepted
 	appends []history.Append // the current part's appends, accepted or not
 
 	accepted  int                 // number of appends accepted in all parts
-	misplaced []history.Misplaced // the violations found in finished parts
+	misplaced []history.Misplaced // the lost, duplicated or reordered writes found in the parts checked so far
 }
 
 // NewStore returns an empty Store.

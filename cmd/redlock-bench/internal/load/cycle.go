@@ -30,7 +30,7 @@ type Cycle struct {
 	Ended    time.Duration // when the cycle's last call returned
 }
 
-// Result classifies the outcome of a cycle.
+// Result says how a cycle ended: in success, by interruption, or with which kind of failure.
 type Result uint8
 
 // Results of a cycle. Held and all later values are failures.
@@ -194,10 +194,10 @@ func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), his
 
 // Latency holds percentiles in microseconds, accurate to about 1%.
 type Latency struct {
-	P50  float64 `json:"p50_us"`   // median
-	P99  float64 `json:"p99_us"`   // 99th percentile
-	P999 float64 `json:"p99_9_us"` // 99.9th percentile
-	Max  float64 `json:"max_us"`   // maximum
+	P50  float64 `json:"p50_us"`   // median, in microseconds
+	P99  float64 `json:"p99_us"`   // 99th percentile, in microseconds
+	P999 float64 `json:"p99_9_us"` // 99.9th percentile, in microseconds
+	Max  float64 `json:"max_us"`   // maximum, in microseconds
 }
 
 // Latency returns the percentiles, or nil if the histogram is empty.
@@ -263,7 +263,7 @@ func (t *Summary) Add(c Cycle) {
 	}
 }
 
-// WorkerLog holds the results of one worker, for Replay.
+// WorkerLog holds made-up results of one worker, from which Replay builds a Pool for testing reports.
 type WorkerLog struct {
 	Key         string            // the lock key of all the worker's cycles
 	Cycles      []Cycle           // the worker's finished cycles, oldest first

@@ -1,6 +1,7 @@
 // Package load runs concurrent workers that acquire, hold and release locks. One such sequence is a
 // cycle, whose timing and result the package records. A [Config] describes a workload, and a [Pool]
-// is the workers that run it. Times are offsets from the pool's epoch.
+// is the workers that run it. Times are offsets from the pool's epoch. The history is the list of
+// leases, which a checker later searches for two holders of one key.
 package load
 
 import (
@@ -23,7 +24,7 @@ import (
 // Config describes a workload in which each worker repeatedly acquires, holds and releases a lock.
 type Config struct {
 	Name    string        // identifies the workload in reports
-	Lockers []peer.Locker // shared by the workers
+	Lockers []peer.Locker // the lock clients, assigned to the workers in rotation
 	Workers int           // number of concurrent workers
 	Cycles  int           // number of cycles to run, for all workers together; 0 means until stopped
 	Seed    uint64        // random seed for choosing keys
@@ -34,11 +35,11 @@ type Config struct {
 	Hold    time.Duration             // how long each lease is held
 	Renew   bool                      // keep leases alive while they are held
 	Rate    int                       // cycles started per second by all workers; 0 means back to back
-	Backoff time.Duration             // maximum pause after a failure; 0 means failurePause
+	Backoff time.Duration             // maximum pause after a failure; 0 means failurePause (10ms)
 
 	FirstID   int            // ID of the first worker, to keep concurrent workloads apart
 	Store     *journal.Store // if not nil, a fenced store to which each holder of a fencing token writes once
-	CountOnly bool           // keep no cycles, only the results of Count and FirstErrors
+	CountOnly bool           // record no cycles, only the count and first error of each Result
 }
 
 const (
@@ -66,8 +67,7 @@ func NumberedKeys(prefix string, n int) []string {
 	return keys
 }
 
-// Pool is the set of workers running a workload. All its times are offsets from the
-// epoch passed to Start.
+// Pool is the set of workers running a workload. All its times are offsets from the epoch passed to Start.
 type Pool struct {
 	Config
 	epoch    time.Time          // the time from which all offsets count
@@ -86,9 +86,9 @@ type worker struct {
 	names     []string    // the keys that the worker picks from
 	rand      *rand.Rand  // picks each cycle's key
 	timer     *time.Timer // reused for every pause and hold
-	leases    int         // number of leases that attempted a write to Store
+	leases    int         // counts the worker's writes to Config.Store, to give each a unique value
 
-	callBegan atomic.Int64 // start time of the call in flight, or 0 if there is none
+	callBegan atomic.Int64 // start time of the acquire or release in flight, or 0 if there is none
 	releasing atomic.Bool  // whether the call in flight is a release, not an acquire
 
 	mu         sync.Mutex        // guards the fields below

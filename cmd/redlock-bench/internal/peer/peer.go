@@ -39,7 +39,7 @@ type Library struct {
 type Site struct {
 	URLs   []string      // one URL per node
 	Prefix string        // prepended to every key
-	Lead   time.Duration // how far a node's timers may run ahead; added to quorumlock's drift allowance
+	Lead   time.Duration // how early a node may expire a key; added to quorumlock's drift allowance
 	TTL    time.Duration // lock TTL; if zero, as in Library.Setup. Raises quorumlock's MaxTTL if necessary
 	Fresh  bool          // sets Config.DurableNodes, so that new and restarted nodes vote at once
 	Trace  Trace         `json:"-"` // hooks for renewed and lost leases; used only if Library.Renews
@@ -50,11 +50,10 @@ type Site struct {
 	Down     []int // indexes in URLs of unavailable nodes, to which no connections are opened in advance
 
 	NodeTimeout       time.Duration // quorumlock's limit on the wait for replies; if zero, as in Library.Setup
-	AllowUnidentified bool          // lets quorumlock use nodes that hide their identity, as without INFO
+	AllowUnidentified bool          // lets quorumlock use nodes that report no server ID, as when INFO is denied
 }
 
-// A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be
-// called concurrently.
+// A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be called concurrently.
 type Trace struct {
 	Renewed func(key string, err error) // called after each renewal attempt that no release interrupts; key excludes Site.Prefix
 	Lost    func()                      // called when a lease ends without being released

@@ -96,10 +96,10 @@ var singleNodeLibrary = Library{
 	open:    quorumlockLibrary.open,
 }
 
-// IsQuorumlock reports whether l is a variant of quorumlock.
+// IsQuorumlock reports whether l is quorumlock, in any configuration, rather than another library.
 func (l Library) IsQuorumlock() bool { return l.Module == quorumlockLibrary.Module }
 
-// QuorumConfig returns the settings that all variants of quorumlock share.
+// QuorumConfig returns the Config with which quorumlock runs on s, before a Library adds an option such as Fenced.
 func (s Site) QuorumConfig() redlock.Config {
 	return redlock.Config{
 		TTL:          cmp.Or(s.TTL, quorumlockTTL),
@@ -114,8 +114,7 @@ func (s Site) QuorumConfig() redlock.Config {
 	}
 }
 
-// Drift returns the default clock drift allowance, increased by lead for nodes
-// whose timers run that far ahead.
+// Drift returns the default clock drift allowance, increased by lead for nodes that may expire keys that early.
 func Drift(lead time.Duration) clock.Drift { return clock.Drift{Slack: 2*time.Millisecond + lead} }
 
 // quorumlockLocker adapts a [redlock.Locker] to [Locker] and [Trier].
@@ -145,8 +144,7 @@ func (q quorumlockLocker) TryAcquire(ctx context.Context, key string) (Lease, er
 	return orNil(q.Locker.TryAcquire(ctx, key))
 }
 
-// orNil converts l to a Lease. On error, it returns a nil interface rather than
-// one that holds a nil pointer.
+// orNil converts l to a Lease. On error, it returns a nil interface rather than one that holds a nil pointer.
 func orNil(l *redlock.Lease, err error) (Lease, error) {
 	if err != nil {
 		return nil, err

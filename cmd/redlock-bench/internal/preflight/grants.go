@@ -77,7 +77,7 @@ func trialArgs(command, unusedKey string) []any {
 	return nil
 }
 
-// findDenied returns those of neededCommands that the ACL of n denies. The audit must have reached n.
+// findDenied returns the commands that the benchmark needs and the ACL of n denies. The audit must have reached n.
 func (p Plan) findDenied(ctx context.Context, c *cluster.Cluster, n node) (denied []string) {
 	needed := p.neededCommands(n)
 	for _, command := range needed {
@@ -204,7 +204,7 @@ type login struct {
 	user       string // ACL user name, or "" for the default user
 	db         int    // database number; if not 0, clients send SELECT
 	clientName string // if set, clients send CLIENT SETNAME
-	cluster    bool   // whether the URL names a whole Redis Cluster
+	cluster    bool   // whether the URL names a whole Redis Cluster, whose clients send CLUSTER commands
 }
 
 // parseLogin returns the login of nodeURL, or the zero login if the URL is invalid.

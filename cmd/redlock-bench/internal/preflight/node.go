@@ -25,7 +25,7 @@ type node struct {
 	denied    []string // the commands that the benchmark needs and the node's ACL denies
 }
 
-// newNode returns node i of report, with its findings sorted into exclusion and risks.
+// newNode returns node i of report, and sorts its findings by whether they keep it from voting.
 func newNode(listed cli.Node, state cluster.NodeState, report *redlock.Report, i int) node {
 	n := node{Node: listed, state: state, audit: report.Nodes[i]}
 	for _, f := range report.Findings {

@@ -1,8 +1,9 @@
 // Package preflight checks the nodes before a benchmark, with the audit that the doctor command
 // uses. It decides whether to measure, to wait for a quarantine, or to stop.
 //
-// A fault is a problem with a node's setup. It is an obstacle if the benchmark cannot use the node,
-// and a warning otherwise. To grant is to add rules to the ACL of a node's user.
+// An inspection scans a node for its version and the run's keys. The audit (redlock.Audit) then finds out whether
+// the node can vote, that is, count toward a quorum. A fault is a problem with a node's setup. It is an obstacle if
+// the benchmark cannot use the node, and a warning otherwise. To grant is to add rules to the ACL of a node's user.
 package preflight
 
 import (
@@ -39,7 +40,7 @@ type Result struct {
 	Nodes      []cluster.NodeState // the inspection of each node
 	Warnings   []string            // faults that do not prevent a quorum
 	HasQuorum  bool                // a majority can vote now
-	Quarantine time.Duration       // time until the last quarantine ends, in whole seconds
+	Quarantine time.Duration       // time until the last quarantine ends, rounded up to whole seconds
 
 	// ReleaseFault is set if no majority accepts all the commands of a release. It names those
 	// commands and the fix. A release may still work, because a loaded script needs no EVAL.

@@ -19,9 +19,9 @@ const reconnectTime = 2 * time.Second
 // below the TTL, because a leaked lock would otherwise expire before the check.
 func (s settings) cleanupTime() time.Duration { return min(s.ttl/4, cli.CloseTimeout) }
 
-// overdueAfter returns awaitCleanup's overdue argument for a drill: the remaining TTL below which a
-// lock must have leaked. It returns zero, which disables that test, if there was no act, or if one
-// ended within the last TTL and so may have delayed a release.
+// overdueAfter returns the remaining TTL below which a lock that is still on a node after a drill
+// must have leaked. It returns zero, which disables that test, if there was no act, or if one ended
+// within the last TTL and so may have delayed a release.
 func (s settings) overdueAfter(faults []reportAct, lengthS float64) time.Duration {
 	if len(faults) == 0 || faults[len(faults)-1].DoneS > lengthS-s.ttl.Seconds() {
 		return 0

@@ -169,9 +169,8 @@ const (
 	warmUpTimeout = 20 * time.Second
 )
 
-// drillWorkloads returns the workloads that a drill runs concurrently: the two
-// workloads of the run command, and a third in which one worker per locker
-// holds and renews a long-lived lease. With only one worker, no keys are shared.
+// drillWorkloads returns the phases that a drill runs together. "distinct" and "contended" each get half of the -c
+// workers; with -c 1, "contended" is omitted. "kept" adds one worker per locker, which renews a long-lived lease.
 func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 	all := s.phases()
 	all[0].Workers, all[0].Hold = max(1, s.workers/2), s.hold
@@ -191,8 +190,8 @@ func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 	return all
 }
 
-// runDrill runs the workloads while injecting the planned faults, then heals
-// all nodes. It adds the results to r and the history to rec.
+// runDrill runs the workloads while injecting the planned faults, then heals all nodes. It adds the
+// results to r and the history to rec.
 func (s settings) runDrill(ctx context.Context, on testbed, rec *recording, r *report, text io.Writer) error {
 	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines, fault: make([]nodes.Fault, len(on.URLs))}
 	t.timeLeft = func(now time.Duration) time.Duration { return s.lengthAt(now, t.acts) - now }

@@ -28,7 +28,7 @@ type settings struct {
 	fenced  bool            // sets Config.Fenced: leases carry fencing tokens
 	strict  bool            // sets Config.Strict: a flush or failover also quarantines a node
 	fair    bool            // sets Config.Fair: waiting lockers queue instead of polling
-	durable bool            // nodes keep every key across a restart
+	durable bool            // -durable: nodes keep every key across a restart, which then needs no quarantine
 	json    string          // where to write the JSON report: a file name, "-" for stdout, "" for none
 
 	bestEffort bool         // sets Config.BestEffort: no node is quarantined
@@ -36,10 +36,10 @@ type settings struct {
 
 	// Flags of the run command.
 	cycles  int    // -n: cycles per phase; if 0, each phase runs for length
-	busy    int    // number of goroutines that keep trying a held key
+	busy    int    // -busy: the number of extra workers that keep trying a held key
 	history string // file for the events of all leases; "" for none
 
-	allowUnidentified bool // lets nodes vote that hide their identity, as behind a proxy or without INFO
+	allowUnidentified bool // lets nodes vote that report no server ID, as behind a proxy or without INFO
 
 	// Flags of the drill command.
 	lockers     int           // number of lockers that the workers share; 1 in a run
@@ -49,8 +49,8 @@ type settings struct {
 	lengthGiven bool          // -d was set, so slow faults do not prolong the load
 }
 
-// defineFlags registers the flags that run and drill share, using the numeric fields
-// of s as defaults. It returns a pointer to the values of -nodes.
+// defineFlags registers the flags that run and drill share, using the numeric fields of s as
+// defaults. leastTTL is the smallest valid -ttl. It returns a pointer to the values of -nodes.
 func (s *settings) defineFlags(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
 	cli.IntFlag(fs, &s.workers, "c", 4096)
 	cli.DurationFlag(fs, &s.length, "d", time.Millisecond, 24*time.Hour)

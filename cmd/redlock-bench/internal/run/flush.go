@@ -29,8 +29,7 @@ func checkFlushable(ctx context.Context, c *cluster.Cluster) error {
 	return nil
 }
 
-// flushAdvice explains the result of a drill that flushed nodes without -strict. It
-// returns "" for any other session.
+// flushAdvice explains the result of a drill that flushed nodes without -strict. Otherwise it returns "".
 func (r report) flushAdvice() string {
 	switch flushed := slices.ContainsFunc(r.Faults, func(a reportAct) bool { return a.Kind == string(nodes.Flush) && a.Error == "" }); {
 	case !flushed || r.Settings.Strict:

@@ -18,7 +18,7 @@ type reportAct struct {
 	Nodes  []string `json:"nodes"`            // the targets; n1 is the first node
 	LagMS  float64  `json:"lag_ms,omitempty"` // the reply delay of a lag fault
 	BeganS float64  `json:"began_s"`          // when injection began, since the load began
-	DoneS  float64  `json:"done_s"`           // when the fault was in place, or the nodes replied again
+	DoneS  float64  `json:"done_s"`           // when the fault was in place or, if healing, the nodes replied
 	Proof  string   `json:"proof,omitempty"`  // evidence that the fault took effect
 	Error  string   `json:"error,omitempty"`  // injection or verification error
 }
@@ -31,9 +31,10 @@ type outcomes struct {
 	LongestGapFromS float64        `json:"longest_gap_from_s"` // start of the longest time without a grant
 	Calm            acquireLatency `json:"calm"`               // slowest acquire while all nodes were healthy
 	Minority        acquireLatency `json:"minority"`           // slowest acquire with a faulted or quarantined minority
-	Recoveries      []recovery     `json:"recoveries"`         // one per majority outage
-	AimBeyondMS     float64        `json:"aim_beyond_ms"`      // target acquire latency while a minority is faulted
-	AimFirstGrantS  float64        `json:"aim_first_grant_s"`  // target time from a majority's return to the next grant
+	Recoveries      []recovery     `json:"recoveries"`         // how soon locking resumed after each majority outage
+	// AimBeyondMS is the target acquire latency while a minority is faulted, not counting waits for other holders.
+	AimBeyondMS    float64 `json:"aim_beyond_ms"`
+	AimFirstGrantS float64 `json:"aim_first_grant_s"` // target time from a majority's return to the next grant
 }
 
 // An acquireLatency holds only the number of a drill's grants under one condition of the nodes, and
@@ -44,7 +45,7 @@ type acquireLatency struct {
 	AtS       float64 `json:"at_s"`       // when the slowest acquire returned, since the load began
 }
 
-// String formats the slowest latency, the number of grants and the time, or returns "none".
+// String formats the slowest latency, the number of grants and when the slowest returned, or returns "none".
 func (b acquireLatency) String() string {
 	if b.Grants == 0 {
 		return "none"

@@ -62,13 +62,13 @@ type reportQuarantine struct {
 	Node   string                  `json:"node"`    // the quarantined node; n1 is the first
 	Cause  redlock.QuarantineCause `json:"cause"`   // why the node was quarantined, such as a restart
 	BeganS float64                 `json:"began_s"` // when the first locker noticed it; 0 if before the load
-	UntilS float64                 `json:"until_s"` // when it ends for the last locker
+	UntilS float64                 `json:"until_s"` // when it ends for the last locker, since the load began
 
-	lockers []int // indexes of the lockers that have reported this quarantine
+	lockers []int // indexes of the lockers that have reported it; a second report from one is a new quarantine
 }
 
-// recordQuarantines records and prints the pending quarantines. Every locker reports
-// the same quarantine, but it is shown once.
+// recordQuarantines records and prints the pending quarantines. Each is shown once, although every
+// locker reports it.
 func (t *timeline) recordQuarantines() {
 	for _, e := range t.feed.take() {
 		began := e.at.Sub(t.epoch)

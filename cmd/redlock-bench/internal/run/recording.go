@@ -75,7 +75,7 @@ type phase struct {
 	summary load.Summary     // counts and latencies of the collected cycles
 	grants  journal.Grants   // when each lease was acquired
 	holds   *journal.Journal // the recording's journal, shared by all phases
-	last    load.Cycle       // the collected cycle whose lease expires last, for couldSeeLeak
+	last    load.Cycle       // the cycle whose lease expires last, to tell whether a leak would still be visible
 }
 
 // collect moves the cycles that ended before the given time from the pool to the results,

@@ -40,14 +40,14 @@ type reportSettings struct {
 	Workers       int       `json:"workers"`                   // number of concurrent workers, from -c
 	Lockers       int       `json:"lockers"`                   // number of lockers that the workers share
 	PhaseS        float64   `json:"phase_s,omitempty"`         // duration of each phase; run only; omitted with -n
-	LengthS       float64   `json:"length_s,omitempty"`        // a drill's duration; after the load, with prolongation
+	LengthS       float64   `json:"length_s,omitempty"`        // a drill's duration, plus any time that slow acts add
 	LengthGiven   bool      `json:"-"`                         // whether -d fixed a drill's length
 	Cycles        int       `json:"cycles,omitempty"`          // number of cycles in each phase, with -n
 	TTLMS         float64   `json:"ttl_ms"`                    // TTL of each lock
 	QuarantineS   float64   `json:"quarantine_s"`              // drill only: how long a restarted node cannot vote
 	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // timeout for the nodes' replies; omitted if default
-	Keys          int       `json:"keys"`                      // number of shared keys
-	HoldMS        float64   `json:"hold_ms"`                   // hold time of shared keys; in a drill also of own keys
+	Keys          int       `json:"keys"`                      // number of keys in the contended phase
+	HoldMS        float64   `json:"hold_ms"`                   // hold time in "contended"; in a drill also "distinct"
 	Seed          uint64    `json:"seed"`                      // random seed for choosing keys and the nodes to fault
 	Fenced        bool      `json:"fenced"`                    // -fenced: leases carry fencing tokens
 	Strict        bool      `json:"strict"`                    // -strict: a flush or failover also quarantines a node
@@ -57,7 +57,7 @@ type reportSettings struct {
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`          // round-trip delays added to the nodes in rotation
 	Rate          int       `json:"rate,omitempty"`            // cycles scheduled per second, with -rate
 
-	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // nodes that hide their identity may vote
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // nodes may vote without a server ID from INFO
 	BestEffort        bool `json:"best_effort,omitempty"`        // -best-effort: no node is quarantined
 }
 
@@ -78,10 +78,10 @@ type reportPhase struct {
 	Due      int64                    `json:"due,omitempty"`          // cycles scheduled by -rate
 	Failed   map[string]int64         `json:"failed"`                 // failed cycles, for each of load.FailureNames
 	CutShort int64                    `json:"cut_short"`              // cycles interrupted by the end of the phase
-	Took     map[string]*load.Latency `json:"latency"`                // latency of successful cycles, by cycleSteps
+	Took     map[string]*load.Latency `json:"latency"`                // of successes: acquire, hold, release, cycle
 	Errors   map[string]string        `json:"first_errors,omitempty"` // first error of each kind of failure
 
-	FailedTook  map[string]*load.Latency `json:"failed_latency"`          // failed calls, keyed by step; nil for a step without failures
+	FailedTook  map[string]*load.Latency `json:"failed_latency"`          // of failures: acquire, release; nil if none
 	LongestGapS float64                  `json:"longest_gap_s,omitempty"` // longest time without a grant; omitted for renewed leases
 	// LongestGapFromS is when the longest time without a grant began, since the load began.
 	LongestGapFromS *float64 `json:"longest_gap_from_s,omitempty"`
@@ -246,7 +246,8 @@ func (c *reportCheck) addViolation(format string, args ...any) {
 	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
 }
 
-// status returns the exit status for a session that produced r and err.
+// status returns the exit status of a session: success, a usage error, an interrupt, or a failed
+// check or other error.
 func (r report) status(err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):

@@ -1,12 +1,18 @@
 // Package run implements the run and drill commands. Both put load on the lock and check the
 // recorded history; a drill also injects faults into the nodes.
 //
-// A session is one run or drill, and its testbed is its nodes and lockers. A phase is one workload:
-// workers that repeat a cycle of acquire, hold and release. A run executes its phases in turn, and
-// ends with a competition, in which separate lockers contend for keys. A drill executes its phases
-// together while it plays a plan of acts, each of which injects or heals a fault. A grant is a
-// successful acquire, and a hold is its record in the history. The final check looks for overlaps
-// (two holders of a key at once), bad fencing tokens, and leaks (locks left on the nodes).
+// A session is one run or drill, and its testbed is its nodes and lockers. A phase is one workload: workers
+// that repeat a cycle of acquire, hold and release. In the phase "distinct", each worker has its own keys.
+// In "contended", all workers compete for a few shared keys; all locks are exclusive. In "kept", which only
+// a drill has, leases are held for several TTLs and renewed. A phase lasts for a time (-d) or, in a run, for
+// a number of cycles (-n). With -busy, extra workers keep trying a key that stays held, as background load.
+//
+// A run executes its phases in turn, and ends with a competition, in which separate lockers contend
+// for keys. A drill executes its phases together while it plays a plan of acts, each of which injects
+// or heals a fault. A grant is a successful acquire, and a hold is its record in the history. The
+// final check looks for overlaps (two holders of a key at once), bad fencing tokens, and leaks (locks
+// left on the nodes). The timeline is the progress printed each second. In the report, time offsets
+// count from the start of the load, and the suffixes S and MS mean seconds and milliseconds.
 package run
 
 import (
@@ -155,7 +161,7 @@ type reportBusy struct {
 	Errors     map[string]string `json:"first_errors,omitempty"` // first error of each kind, except "held"
 }
 
-// summarizeBusy reports the results of the workers started by -busy.
+// summarizeBusy counts the attempts and failures of the -busy workers in c, which kept trying a held key.
 func summarizeBusy(c *load.Pool) *reportBusy {
 	r := &reportBusy{Goroutines: c.Workers, Tries: c.Count(load.OK), Failed: make(map[string]int64), Errors: c.FirstErrors()}
 	for i, name := range load.FailureNames {

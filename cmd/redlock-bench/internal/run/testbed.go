@@ -22,7 +22,7 @@ type testbed struct {
 	prefix      string           // the session's key prefix
 	checked     preflight.Result // the result of checking the nodes before the load
 	lockers     []peer.Locker    // the lockers under test; with -busy, the last one holds the busy key
-	quarantines *quarantineFeed  // the quarantines that the lockers report
+	quarantines *quarantineFeed  // passes the lockers' reports of quarantined nodes to the timeline
 }
 
 // prepare configures the cluster, adds any proxies and runs the preflight check. It returns the

@@ -32,11 +32,10 @@ type timeline struct {
 	quarantines []reportQuarantine // the node quarantines that were printed so far
 }
 
-// An interval summarizes about one second of load. Its JSON field names are
-// stable, but fields may be added.
+// An interval summarizes about one second of load. Its JSON field names are stable, but fields may be added.
 type interval struct {
 	UntilS    float64          `json:"until_s"`                 // end of the interval, since the load started
-	Grants    int64            `json:"grants"`                  // successful acquires, except of renewed leases
+	Grants    int64            `json:"grants"`                  // successful acquires, except in the phase "kept"
 	Rate      float64          `json:"grants_per_s"`            // Grants per second
 	P99Own    float64          `json:"p99_own_us,omitempty"`    // p99 acquire latency on uncontended keys, in µs
 	P99Shared float64          `json:"p99_shared_us,omitempty"` // p99 acquire latency on shared keys, in µs

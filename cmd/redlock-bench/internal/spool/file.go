@@ -18,7 +18,8 @@ type tempFile[T any] struct {
 	warn   func(error) // if not nil, called with the write error that caused the move to memory
 }
 
-// write stores records, starting at index. It fails only if earlier records are lost.
+// write stores records, starting at index. If the file cannot be written, as on a full disk, write moves
+// all records to memory and continues there. It fails only if it cannot read them back from the file.
 func (f *tempFile[T]) write(records []T, index int64) error {
 	if f.memory == nil {
 		cause := f.writeFile(records, index)

@@ -5,7 +5,7 @@ import "container/heap"
 // readAhead is the number of records that a merge buffers for each chunk.
 const readAhead = 64
 
-// A cursor reads one sorted chunk of the file.
+// A cursor reads one sorted chunk of the file, a few records at a time, while the chunks are merged.
 type cursor[T any] struct {
 	buffer    [readAhead]T // the records that were read from the file last
 	unread    []T          // the part of buffer that has not been yielded yet

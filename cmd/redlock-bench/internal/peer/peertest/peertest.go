@@ -20,16 +20,18 @@ type FakeLocker struct {
 	held   map[string]bool // set of the keys that are held
 	leases int64           // number of leases granted
 
-	Broken     bool                                  // grant keys that are already held
-	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
-	ReleaseErr error                                 // returned by every release
-	Lifetime   time.Duration                         // lease duration; 0 means one hour
-	OnBlocked  func(waiting int64)                   // called when Acquire finds the key held; see acquireReturned
-	OnRelease  func(ctx context.Context, key string) // called on each release
-	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
+	Broken     bool                // grant keys that are already held
+	AcquireErr func(n int64) error // returns the error of the nth attempt, if any
+	ReleaseErr error               // returned by every release
+	Lifetime   time.Duration       // lease duration; 0 means one hour
+	// OnBlocked is called when Acquire finds the key held, with the number of Acquire calls in progress. It is
+	// not called until some holder has called Remaining, which shows that its own Acquire is no longer counted.
+	OnBlocked func(waiting int64)
+	OnRelease func(ctx context.Context, key string) // called on each release
+	NextFence func(n int64) fence.Token             // returns the fencing token of the nth lease
 
 	n, waiting      atomic.Int64 // n counts all attempts; waiting counts the Acquire calls in progress
-	acquireReturned atomic.Bool  // set once a holder has called Remaining; enables OnBlocked
+	acquireReturned atomic.Bool  // set by a lease's Remaining; delays OnBlocked until only waiters are in Acquire
 }
 
 // A fakeLease is the peer.RenewableLease that a FakeLocker grants. Its KeepAlive does nothing.
@@ -95,12 +97,16 @@ func (f *FakeLocker) Acquire(ctx context.Context, key string) (peer.Lease, error
 // Close does nothing and returns nil.
 func (f *FakeLocker) Close(context.Context) error { return nil }
 
+// Context returns a context that is done when the lease expires or is released.
 func (l *fakeLease) Context() context.Context { return l.ctx }
 
+// KeepAlive does nothing: a fake lease is never renewed.
 func (l *fakeLease) KeepAlive() {}
 
+// Fence returns the token that FakeLocker.NextFence chose for the lease, or zero.
 func (l *fakeLease) Fence() fence.Token { return l.fence }
 
+// Remaining returns the time until the lease expires. It also enables FakeLocker.OnBlocked.
 func (l *fakeLease) Remaining() time.Duration {
 	l.acquireReturned.Store(true)
 	return time.Until(l.ends)
