@@ -38,7 +38,7 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 	}
 }
 
-// callResult records how a function call ended.
+// A callResult carries a call's return values, panic or Goexit from its goroutine to the one that waits for it.
 type callResult[T any] struct {
 	value    T     // what the call returned
 	err      error // the error that the call returned
@@ -46,7 +46,7 @@ type callResult[T any] struct {
 	panicked any   // the panic value, if any
 }
 
-// sendResult calls f, and sends how it ended to results.
+// sendResult calls f, and sends its return values to results. It reports a panic or Goexit there too.
 func sendResult[T any](ctx context.Context, results chan<- callResult[T], f func(context.Context) (T, error)) {
 	res := callResult[T]{broken: true}
 	defer func() {

@@ -32,6 +32,7 @@ func (c *callTracker) begin() {
 	c.n++
 }
 
+// end counts one call or background task as finished. After the last one, it wakes [Guard.Wait].
 func (c *callTracker) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

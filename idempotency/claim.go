@@ -58,7 +58,8 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 	}
 }
 
-// traceClaim calls the Claimed hook, and marks ctx if only an operator can resolve the record.
+// traceClaim reports a claim to the Claimed hook. If the record is UNKNOWN and only an operator can
+// resolve it, the event's context gets a flag that makes package tracelog add advice for the operator.
 func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
 	needsOperator := g.config.Reconciler == nil && !g.windowed
 	if claim.Outcome == Undecided && needsOperator {

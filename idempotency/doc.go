@@ -12,6 +12,10 @@
 // A tombstone is a completed record without its full response. A windowed record belongs to an
 // HTTP request without a key: it is identified by content, and expires after a short window.
 //
+// An owner identifies itself to the store with a [Token]. If its execution changed nothing and marks
+// its error with [NoEffect], the owner abandons the record, which frees the key for a retry. An
+// UNKNOWN record's operation may have taken effect; a [Reconciler] or an operator resolves it.
+//
 // # The transactional guard
 //
 // If the operation's effects go to one PostgreSQL database, create the Guard with

@@ -43,8 +43,7 @@ var (
 	// ErrNotFound indicates that the store has no record for the key.
 	ErrNotFound = errors.New("idempotency: record not found")
 
-	// ErrNotUnknown indicates that a record cannot be resolved because it is
-	// missing, is not UNKNOWN, or has a different attempt number.
+	// ErrNotUnknown indicates that a record to resolve is missing, is not UNKNOWN, or has another attempt number.
 	ErrNotUnknown = errors.New("idempotency: cannot resolve: no UNKNOWN record with this key and attempt number")
 
 	// ErrInvalid indicates an invalid setting, key or argument. The wrapping
@@ -109,11 +108,9 @@ func (e *InProgressError) Error() string {
 // Unwrap returns [ErrInProgress].
 func (e *InProgressError) Unwrap() error { return ErrInProgress }
 
-// An UnknownError reports that the outcome of an earlier attempt could not be
-// determined. It wraps [ErrUnknown].
+// An UnknownError reports that an earlier attempt's outcome could not be determined. It wraps [ErrUnknown].
 type UnknownError struct {
-	// Reason explains why the outcome is unknown. It is intended for operators
-	// and should not be sent to clients.
+	// Reason explains why the outcome is unknown. It is for operators, and should not be sent to clients.
 	Reason string
 
 	// RetryAfter is the time until the operation can be reconciled again.
@@ -147,22 +144,31 @@ func NoEffect(err error) error {
 }
 
 // A noEffectError marks the error of an execution that had no side effects; see [NoEffect].
-type noEffectError struct{ err error }
+type noEffectError struct {
+	err error // the error passed to NoEffect, of an execution that changed nothing
+}
 
+// Error returns the original error's text, which the [NoEffect] mark does not change.
 func (e *noEffectError) Error() string  { return e.err.Error() }
 func (e *noEffectError) Unwrap() error  { return e.err }
 func (e *noEffectError) noEffect() bool { return true }
 
-// maskedNoEffectError hides the NoEffect marker of an error returned by Do. If
-// calls to Do are nested, the outer Func may return that error after having an
-// effect of its own, and the marker would then wrongly free the outer key.
-type maskedNoEffectError struct{ err error }
+// maskedNoEffectError hides the [NoEffect] mark of an error returned by Do. If calls to Do are nested, the
+// outer Func may return that error after an effect of its own, and the mark would wrongly free its key.
+type maskedNoEffectError struct {
+	err error // an error whose NoEffect mark must not make an enclosing Do free its key
+}
 
-func (e *maskedNoEffectError) Error() string  { return e.err.Error() }
-func (e *maskedNoEffectError) Unwrap() error  { return e.err }
-func (e *maskedNoEffectError) noEffect() bool { return false } // overrides the mark of e.err
+// Error returns the text of the wrapped error, of which e hides only the [NoEffect] mark.
+func (e *maskedNoEffectError) Error() string { return e.err.Error() }
 
-// maskNoEffect hides any NoEffect mark of err from an enclosing Do; see maskedNoEffectError.
+// Unwrap returns the error that still has the [NoEffect] mark, so that errors.Is finds its causes.
+func (e *maskedNoEffectError) Unwrap() error { return e.err }
+
+// noEffect returns false, so that hadNoEffect stops here and misses the wrapped error's [NoEffect] mark.
+func (e *maskedNoEffectError) noEffect() bool { return false }
+
+// maskNoEffect hides any [NoEffect] mark of err, so that an enclosing Do does not free its own key too.
 func maskNoEffect(err error) error {
 	if hadNoEffect(err) {
 		return &maskedNoEffectError{err}
@@ -170,13 +176,13 @@ func maskNoEffect(err error) error {
 	return err
 }
 
+// hadNoEffect reports whether an execution's error has a [NoEffect] mark that maskNoEffect has not hidden.
 func hadNoEffect(err error) bool {
 	var e interface{ noEffect() bool }
 	return errors.As(err, &e) && e.noEffect()
 }
 
-// sanitizeText returns reason in a form that every store accepts: valid UTF-8 without NUL, of at
-// most maxReason bytes.
+// sanitizeText returns reason as every store accepts it: valid UTF-8 without NUL, of at most maxReason bytes.
 func sanitizeText(reason string) string {
 	reason = strings.ReplaceAll(strings.ToValidUTF8(reason, "?"), "\x00", "?")
 	if len(reason) <= maxReason {

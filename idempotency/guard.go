@@ -23,12 +23,12 @@ type Guard struct {
 
 	servesHTTP    bool          // this is httpguard's copy of a Guard, whose calls are HTTP requests
 	duplicateWait time.Duration // how long a duplicate waits for the running execution
-	windowed      bool          // this view identifies records by content; see withWindow
+	windowed      bool          // this copy of a Guard serves requests without a key, as windowed records
 
 	*guardState
 }
 
-// guardState is the state that a Guard shares with its views, which are copies with other settings.
+// guardState is the state that a Guard shares with the copies that httpguard makes with other settings.
 type guardState struct {
 	calls   callTracker    // counts the executions, store calls and cleanup that Wait waits for
 	rooms   waitRooms      // duplicates that are waiting for a running execution
@@ -97,8 +97,7 @@ type Request struct {
 	// request can be detected. It must not be empty. See package [fingerprint].
 	Fingerprint fingerprint.Print
 
-	// Alternates lists fingerprints of the same request under other scheme
-	// versions that stored records may still use.
+	// Alternates lists this request's fingerprints under other scheme versions that stored records may use.
 	Alternates []fingerprint.Print
 
 	// RunDegraded allows the operation to execute even if the key cannot be
@@ -136,8 +135,7 @@ type Func func(ctx context.Context, ex *Execution) (Result, error)
 
 // Info describes how [Guard.Do] handled a request.
 type Info struct {
-	// Outcome is the result of claiming the key. It is meaningless if the claim
-	// failed, which includes degraded executions.
+	// Outcome is the result of claiming the key. It is meaningless if the claim failed, as when Degraded is true.
 	Outcome Outcome
 
 	// Attempt is the record's attempt number. It starts at 1 and increases with

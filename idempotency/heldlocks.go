@@ -10,12 +10,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// heldLocks keeps the locks of pgstore.Hold by suspending a [guardaccess.LockFunc] in a goroutine.
+// heldLocks keeps the locks of pgstore.Hold, by suspending the Locker.DoAll call that took them in a goroutine.
 type heldLocks struct {
 	leases  context.Context           // canceled when the lease of any lock ends
-	resume  chan struct{}             // closed to let the LockFunc release the locks and return
-	result  chan callResult[struct{}] // receives how the LockFunc ended
-	watcher sync.WaitGroup            // tracks the goroutine of watch
+	resume  chan struct{}             // closed to let the suspended Locker.DoAll release the locks and return
+	result  chan callResult[struct{}] // receives the error or panic of the Locker.DoAll that holds the locks
+	watcher sync.WaitGroup            // tracks the goroutine that cancels the operation if a lock is lost
 }
 
 // acquireLocks calls lock and waits until it holds the locks, or ctx or operation is done. Neither
@@ -51,7 +51,7 @@ func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*h
 
 var errNotLocked = errors.New("pgstore: Hold: DoAll returned without calling its function")
 
-// acquireError returns the error of a LockFunc that ended without locks, or fallback if it had none.
+// acquireError returns the error of a Locker.DoAll that got no locks for pgstore.Hold, or else fallback.
 func acquireError(res callResult[struct{}], fallback error) error {
 	if _, err := res.propagate(); err != nil {
 		return err
@@ -91,10 +91,10 @@ func (h *heldLocks) release() {
 	h.watcher.Wait()
 }
 
-// A lockContext is a LockFunc's context. Hold's context cancels it only until the locks are acquired.
+// A lockContext is the context of Locker.DoAll in pgstore.Hold. Hold's context cancels it only during the wait.
 type lockContext struct {
 	context.Context
-	caller context.Context // the context passed to Hold
+	caller context.Context // the context passed to pgstore.Hold; supplies the deadline and the error
 }
 
 // Deadline returns the caller's deadline, by which a Locker paces its attempts.

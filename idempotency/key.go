@@ -25,13 +25,11 @@ type Key struct {
 	// different principals never collide, even if they have the same Value.
 	Principal string
 
-	// Value is the identifier chosen by the client, such as the value of the
-	// Idempotency-Key header.
+	// Value is the identifier chosen by the client, such as the value of the Idempotency-Key header.
 	Value string
 }
 
-// Validate returns an error wrapping [ErrInvalid] if any field of k is empty or
-// longer than 255 bytes.
+// Validate returns an error wrapping [ErrInvalid] if any field of k is empty or longer than 255 bytes.
 func (k Key) Validate() error {
 	for _, part := range []struct{ name, text string }{
 		{"Operation", k.Operation}, {"Principal", k.Principal}, {"Value", k.Value},

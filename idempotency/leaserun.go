@@ -101,7 +101,7 @@ func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
 	})
 }
 
-// abandon tells the store that ex had no effect; see [Store.Abandon].
+// abandon tells the store that ex had no effect, so that a retry can claim its key at once.
 func (g *Guard) abandon(ctx context.Context, ex *Execution, p retryPolicy) error {
 	return g.callStore(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
 		return g.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
@@ -130,7 +130,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 	return g.storeUnknown(ctx, ex, reason, pause)
 }
 
-// storeUnknown marks the record of ex UNKNOWN for pause, and does not recreate a missing one.
+// storeUnknown marks the record of ex UNKNOWN, and allows a takeover after pause. It fails if the record is gone.
 func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
 	return g.callStore(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
 		return g.store.MarkUnknown(ctx, UnknownRequest{

@@ -23,11 +23,12 @@ func (s pollResult) pause() time.Duration {
 	return pollInterval
 }
 
-// mayHaveVanished reports whether the awaited record in last may have expired or been lost, so that
-// its duplicates must not execute. claim is the next poll's result, received at now.
+// mayHaveVanished reports whether the record that duplicates are waiting for may have expired or been
+// lost, so that they must not execute. last is the previous poll, and claim the new one, received at now.
 //
-// A missing or replaced record counts as freed by its owner after an execution without effect,
-// unless nearly a retention has passed or, with a Store, the last poll failed.
+// If the record is missing or replaced, its owner has normally freed it after an execution without
+// effect. That is assumed unless nearly Config.Retention has passed since the record's last known
+// renewal (the last poll, for a transactional Guard) or, with a Store, the last poll failed.
 func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant) bool {
 	before, after := last.claim.Record, claim.Record
 	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
@@ -46,7 +47,8 @@ func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant)
 	return last.pollFailed || sinceRenewal >= lifetime
 }
 
-// vanishedClaim returns the Undecided claim for duplicates whose awaited record may have been lost.
+// vanishedClaim turns last, the latest poll of a record that may since have been lost, into a claim
+// that gives the waiting duplicates an [UnknownError] instead of letting them execute.
 func vanishedClaim(last Claim) Claim {
 	last.Outcome = Undecided
 	last.Left = minRetryAfter

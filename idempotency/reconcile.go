@@ -39,8 +39,7 @@ type Reconciler func(ctx context.Context, r Record) (Verdict, error)
 // of its own. A plain INSERT is not safe to repeat.
 func RunAgain(context.Context, Record) (Verdict, error) { return DidNotHappen(), nil }
 
-// A Verdict states whether earlier attempts at an operation took effect. The
-// zero value is equivalent to [CannotTell].
+// A Verdict states whether earlier attempts at an operation took effect. The zero value means [CannotTell].
 type Verdict struct {
 	kind   verdictKind // happened, didNotHappen or cannotTell
 	result Result      // the operation's result; set by Happened

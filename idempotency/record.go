@@ -39,8 +39,7 @@ func (s State) String() string {
 type Outcome uint8
 
 const (
-	// Created means that the key was unused. The caller owns the new record and
-	// should execute the operation.
+	// Created means that the key was unused. The caller owns the new record and should execute the operation.
 	Created Outcome = iota
 
 	// InProgress means that another owner holds an unexpired lease on the record.
@@ -57,8 +56,7 @@ const (
 	// attempts before executing the operation.
 	Takeover
 
-	// Undecided means that the record is UNKNOWN and the delay before the next
-	// reconciliation has not elapsed.
+	// Undecided means that the record is UNKNOWN and the delay before the next reconciliation has not elapsed.
 	Undecided
 )
 
@@ -89,8 +87,7 @@ type Record struct {
 	// Holder is the human-readable name of the latest owner; see [Config.Holder].
 	Holder string
 
-	// Reason is a human-readable explanation of why the record became UNKNOWN.
-	// A takeover preserves it.
+	// Reason is a human-readable explanation of why the record became UNKNOWN. A takeover preserves it.
 	Reason string
 
 	// StartedAt is when the key was first claimed.

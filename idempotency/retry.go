@@ -47,7 +47,8 @@ func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p 
 	}
 }
 
-// storeCallError returns the error to report for a store call whose last try returned err.
+// storeCallError returns err unchanged if it is nil or a reply from the store. Otherwise it adds
+// the name of the call, and wraps the context's error if ctx is done, or else ErrStoreUnavailable.
 func storeCallError(ctx context.Context, name string, err error) error {
 	switch {
 	case err == nil || isDefinite(err):
@@ -58,6 +59,8 @@ func storeCallError(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("%w: %s: %w", ErrStoreUnavailable, name, err)
 }
 
+// awaitWithTimeout makes a store call whose context expires after d. If the call ignores that, it
+// soon returns the context's error anyway, and leaves the call running for g.Wait to wait for.
 func awaitWithTimeout[T any](ctx context.Context, g *Guard, d time.Duration, call func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

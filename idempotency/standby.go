@@ -18,7 +18,7 @@ var errStandbyStalled = errors.New("too many replays are waiting for the standby
 type standbyWaits struct {
 	mu      sync.Mutex // guards the fields below
 	n       int        // replays that are waiting
-	stalled bool       // an over-limit wait timed out, so such waits fail at once until any wait succeeds or all end
+	stalled bool       // a wait over the limit timed out; such waits fail at once until any succeeds or all end
 }
 
 // begin counts a replay's wait for a standby, and reports whether it is surplus: other such waits
@@ -35,7 +35,8 @@ func (w *standbyWaits) begin(conns int) (surplus bool, err error) {
 	return surplus, nil
 }
 
-// end stops counting a replay's wait for a standby. Its result, err, may set or clear w.stalled.
+// end stops counting a replay's wait for a standby, which returned err. errStandbyStalled makes later
+// waits over the limit fail at once. A success, or the end of the last wait, allows them again.
 func (w *standbyWaits) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

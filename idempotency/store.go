@@ -93,13 +93,12 @@ type Resolver interface {
 	Resolve(ctx context.Context, r Resolution) error
 }
 
-// A ClaimRequest holds the arguments to [Store.Claim].
+// A ClaimRequest holds the arguments to [Store.Claim], which tries to make the caller the owner of a record.
 type ClaimRequest struct {
 	Key         Key               // key to claim
 	Fingerprint fingerprint.Print // fingerprint of the request's content
 
-	// Alternates lists fingerprints of the same request under other scheme
-	// versions that stored records may still use.
+	// Alternates lists this request's fingerprints under other scheme versions that stored records may use.
 	Alternates []fingerprint.Print
 
 	Owner     Token         // token that identifies the caller
@@ -142,6 +141,7 @@ func validateFingerprints(current fingerprint.Print, alternates []fingerprint.Pr
 	return nil
 }
 
+// validateFingerprint returns an error unless p is valid UTF-8 without NUL, which every store accepts.
 func validateFingerprint(p fingerprint.Print) error {
 	if !utf8.ValidString(string(p)) || strings.Contains(string(p), "\x00") {
 		return invalidf("malformed fingerprint %q: want UTF-8 without NUL, such as hexadecimal digits", string(p))
@@ -168,24 +168,23 @@ type Claim struct {
 
 func (c Claim) grantsOwnership() bool { return c.Outcome == Created || c.Outcome == Takeover }
 
-// A RenewRequest holds the arguments to [Store.Renew].
+// A RenewRequest holds the arguments to [Store.Renew], which extends the owner's lease on a record.
 type RenewRequest struct {
-	Key       Key           // key of the record
+	Key       Key           // key of the record whose lease is extended
 	Owner     Token         // token used to claim the record
 	Lease     time.Duration // new lease duration, from now
 	Retention time.Duration // minimum time to keep the record, from now
 }
 
-// A CompleteRequest holds the arguments to [Store.Complete]. Fingerprint,
-// Attempt and StartedAt are used only to recreate a missing record.
+// A CompleteRequest holds the arguments to [Store.Complete], which stores an operation's result.
 type CompleteRequest struct {
-	Key         Key               // key of the record
+	Key         Key               // key of the record that receives the result
 	Owner       Token             // token used to claim the record
 	Response    []byte            // encoded result to store
 	Retention   time.Duration     // minimum time to keep the record, from now
-	Fingerprint fingerprint.Print // fingerprint used to claim the record
-	Attempt     int64             // attempt number returned by the claim
-	StartedAt   time.Time         // start time returned by the claim; zero means now
+	Fingerprint fingerprint.Print // fingerprint of the claim; used only to recreate a missing record
+	Attempt     int64             // attempt number of the claim; used only to recreate a missing record
+	StartedAt   time.Time         // start time of the claim, or zero for now; used only to recreate a missing record
 }
 
 // A Completion describes the effect of a successful [Store.Complete].
@@ -198,30 +197,30 @@ const (
 	// Restored means that the record was missing and has been recreated with the response.
 	Restored
 
-	// AlreadyStored means that the same owner had already completed the record.
-	// The earlier response is kept.
+	// AlreadyStored means that the same owner had already completed the record. The earlier response is kept.
 	AlreadyStored
 )
 
-// An UnknownRequest holds the arguments to [Store.MarkUnknown].
+// An UnknownRequest holds the arguments to [Store.MarkUnknown], for an attempt that may have taken effect.
 type UnknownRequest struct {
-	Key       Key           // key of the record
-	Owner     Token         // token used to claim the record
+	Key       Key           // key of the record that Store.MarkUnknown marks UNKNOWN
+	Owner     Token         // token used to claim the record that is marked UNKNOWN
 	Reason    string        // human-readable reason why the outcome is unknown
 	Pause     time.Duration // retry delay: time until the record can be taken over
 	Retention time.Duration // minimum time to keep the record, from now
 }
 
-// An AbandonRequest holds the arguments to [Store.Abandon].
+// An AbandonRequest holds the arguments to [Store.Abandon], by which an owner gives up its record after
+// an attempt without effect. The record is deleted, or becomes UNKNOWN if an earlier attempt is in doubt.
 type AbandonRequest struct {
-	Key        Key   // key of the record
+	Key        Key   // key of the record that its owner gives up after an attempt without effect
 	Owner      Token // token used to claim the record
 	Reconciled bool  // whether earlier attempts are also known to have had no effect
 }
 
 // A Resolution is an operator's verdict on an UNKNOWN record, passed to [Resolver.Resolve].
 type Resolution struct {
-	Key       Key           // key of the record
+	Key       Key           // key of the UNKNOWN record that the operator resolves
 	Attempt   int64         // attempt number that the record must still have
 	Happened  bool          // whether the operation took effect
 	Response  []byte        // encoded result to store, if Happened

@@ -11,7 +11,7 @@ import (
 // Printing a Token reveals it, so use [Token.Digest] in logs.
 type Token string
 
-// NewToken returns a new random Token.
+// NewToken returns a new random Token, with which a caller claims a record and then proves that it owns it.
 func NewToken() Token { return Token(rand.Text()) }
 
 // Digest returns a short hash that identifies the token in logs and traces without revealing it.

@@ -56,14 +56,13 @@ type RunEvent struct {
 	Key       string        // digest of the key
 	Attempt   int64         // attempt number; zero if Degraded
 	Takeover  bool          // whether the record was taken over from an earlier attempt
-	Degraded  bool          // whether the Func ran without a claim
+	Degraded  bool          // whether the Func ran without a claim, because the store was unavailable
 	Elapsed   time.Duration // time spent in the Func
 	Err       error         // the Func's error, or an error reporting that it panicked
 	Stored    bool          // whether the outcome was saved in the store
 	NoEffect  bool          // whether Err is marked with NoEffect; if also Stored, the key is free
 
-	// Context carries the values of the call's context. Hooks must not retain
-	// it.
+	// Context carries the values of the call's context. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
 
@@ -87,8 +86,7 @@ type LostEvent struct {
 	Attempt   int64  // number of the attempt that lost its lease
 	Err       error  // why the lease was lost
 
-	// Context carries the values of the call's context. Hooks must not retain
-	// it.
+	// Context carries the values of the call's context. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
 
@@ -98,9 +96,9 @@ type LostEvent struct {
 type CallEvent struct {
 	Operation string        // operation name from the key
 	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get", "resolve" or "expire"
-	Tries     int           // number of tries, including the first
-	Elapsed   time.Duration // total duration of all tries
-	Err       error         // error from the last try, or nil
+	Tries     int           // number of tries of the store call, including the first
+	Elapsed   time.Duration // total duration of all tries of the store call
+	Err       error         // error from the last try of the store call, or nil
 
 	// Context is the context of the store call. Hooks must not retain it.
 	Context context.Context `json:"-"`

@@ -32,8 +32,7 @@ type txCall struct {
 	replay atomic.Pointer[guardaccess.ReplayTx]
 }
 
-// do implements [Guard.Do]: it claims the key in a transaction, then runs fn or answers a
-// duplicate.
+// do implements [Guard.Do]: it claims the key in a transaction, then runs fn or answers a duplicate.
 func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	if err := c.validate(ctx); err != nil {
 		return Result{}, Info{}, err

@@ -46,8 +46,7 @@ const (
 		"set TxConfig.Isolation to sql.LevelReadCommitted")
 )
 
-// newTxScope returns the scope of an operation that starts now. The caller must run it, end
-// the transaction, and then call close.
+// newTxScope returns the scope of an operation that starts now. The caller must run it, end tx, and close it.
 func newTxScope(ctx context.Context, g *Guard, tx guardaccess.Tx) *txScope {
 	s := &txScope{guard: g, tx: tx}
 	s.ctx, s.cancel = context.WithCancelCause(guardaccess.WithScope(ctx, s))
@@ -92,7 +91,8 @@ func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
 	return nil
 }
 
-// beginWait returns an error if Hold may not wait for locks. Otherwise Hold must call endWait later.
+// beginWait records that pgstore.Hold waits for locks, until endWait. It fails if the operation has
+// returned, already awaits or holds locks, or reads from a snapshot that would be older than the locks.
 func (s *txScope) beginWait() error {
 	s.mu.Lock() // also keeps the Guard from using tx during the query
 	defer s.mu.Unlock()
@@ -136,12 +136,14 @@ func (s *txScope) adoptLocks(locks *heldLocks) bool {
 	return true
 }
 
+// markReturned records that the operation's function has returned, after which pgstore.Hold fails.
 func (s *txScope) markReturned() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.returned = true
 }
 
+// isRunning reports whether the operation's function has yet to return. It locks s.mu.
 func (s *txScope) isRunning() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

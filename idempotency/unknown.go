@@ -6,12 +6,12 @@ import (
 	"sync"
 )
 
-// A keySet holds the keys of records whose outcome is unknown. Unlike a count,
-// it tolerates a Lister that yields a record twice.
+// A keySet holds the keys of records whose outcome is unknown. Unlike a count, it ignores repeated listings.
 type keySet map[Key]struct{}
 
-// listUnknown returns the keys of all records whose outcome is unknown, given those of the previous
-// sweep. It lists each unfinished state separately, to avoid reading every stored response.
+// listUnknown returns the keys of all records whose outcome is unknown. It lists each unfinished
+// state separately, to avoid reading every stored response. The listings can miss a record that
+// changes state, so it also rechecks in s each unlisted key of previous, the last sweep's result.
 func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (keySet, error) {
 	keys := keySet{}
 	for _, state := range []State{StateUnknown, StateInProgress} {

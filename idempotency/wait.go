@@ -32,8 +32,8 @@ func (g *Guard) withWait(d time.Duration) *Guard {
 	return &view
 }
 
-// claimOrJoin joins and returns the waitRoom for id if another execution is running. Otherwise it
-// returns a nil room and the result of the caller's own claim.
+// claimOrJoin claims the key and returns the result with a nil room, unless another execution is running.
+// In that case the caller joins the duplicates that wait for that execution, and gets their room.
 func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
 	// Let identical calls claim first, so that a burst sends only two claims: one starts the
 	// execution, and the next opens the room.

@@ -14,11 +14,10 @@ type roomID struct {
 	fingerprint fingerprint.Print // of their requests; empty if the Guard is transactional
 }
 
-// A waitRoom holds this process's duplicates of one running execution. One of them at a time polls
-// the store for all.
+// A waitRoom holds this process's duplicates of one running execution. One at a time polls the store for all.
 type waitRoom struct {
-	id      roomID // the room's key in waitRooms.open
-	members int    // number of calls that wait in the room; guarded by waitRooms.mu
+	id      roomID // what the waiting duplicates have in common; the room's key in waitRooms.open
+	members int    // number of duplicates that wait for the execution; guarded by waitRooms.mu
 
 	pollLock chan struct{} // a mutex: full while one waiting call polls the store for all
 	polled   clock.Instant // when the latest poll of the store ended; guarded by pollLock
@@ -27,15 +26,17 @@ type waitRoom struct {
 	decided chan struct{}              // closed once a poll finds no execution in progress
 }
 
-// latest returns the result of the room's latest poll of the store.
+// latest returns what the latest poll of the store showed about the execution that r's duplicates wait for.
 func (r *waitRoom) latest() pollResult { return *r.result.Load() }
 
 // waitRooms holds a waitRoom for each running execution that has duplicates waiting in this process.
 type waitRooms struct {
 	mu   sync.Mutex           // guards open
-	open map[roomID]*waitRoom // rooms in which duplicates still wait
+	open map[roomID]*waitRoom // the groups of duplicates that still wait for a running execution
 
-	claims sync.Map // claims in flight: maps a roomID to a channel that endClaim closes
+	// claims maps the roomID (key and fingerprint) of each claim in flight to a channel that is closed when it
+	// ends. Identical requests wait for that, so that a burst does not send one claim each to the store.
+	claims sync.Map
 }
 
 // startClaim registers the caller's claim for id and returns nil; the caller must then call endClaim. If
@@ -48,7 +49,7 @@ func (w *waitRooms) startClaim(id roomID) <-chan struct{} {
 	return ended.(chan struct{})
 }
 
-// endClaim wakes the calls that wait for the claim that startClaim registered.
+// endClaim wakes the identical requests that wait for the caller's claim, which startClaim registered.
 func (w *waitRooms) endClaim(id roomID) {
 	ended, _ := w.claims.LoadAndDelete(id)
 	close(ended.(chan struct{}))

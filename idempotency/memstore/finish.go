@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Complete implements [idempotency.Store].
+// Complete implements [idempotency.Store]: it stores the owner's result, and marks the record SUCCESS.
 func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (done idempotency.Completion, err error) {
 	err = s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		switch {
@@ -41,7 +41,7 @@ func (rec *record) markSuccess(response []byte, now time.Time, retention time.Du
 	rec.extendRetention(now, retention)
 }
 
-// MarkUnknown implements [idempotency.Store].
+// MarkUnknown implements [idempotency.Store]: the owner marks its record UNKNOWN, for a takeover after r.Pause.
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
 	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.owner != r.Owner || rec.State == idempotency.StateSuccess {
@@ -53,7 +53,8 @@ func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) e
 	})
 }
 
-// Abandon implements [idempotency.Store].
+// Abandon gives up a record whose current attempt had no effect. It deletes the record, or leaves
+// it UNKNOWN if an earlier attempt may have taken effect. It implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		switch {
@@ -73,7 +74,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 	})
 }
 
-// Resolve implements [idempotency.Resolver].
+// Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.State != idempotency.StateUnknown || rec.Attempt != r.Attempt {

@@ -48,8 +48,7 @@ func (s *Store) now() time.Time {
 	return s.begun.Wall().Add(s.clock.Now().Lower(s.begun))
 }
 
-// lookup returns the record for k, or nil if there is none. It deletes an expired
-// record and returns nil. s.mu must be held.
+// lookup returns the record for k, or nil if it is missing or expired. It deletes an expired one. It requires s.mu.
 func (s *Store) lookup(k idempotency.Key, now time.Time) *record {
 	r := s.records[k]
 	if r != nil && !now.Before(r.ExpiresAt) {
@@ -75,7 +74,7 @@ func (s *Store) evictExpired(now time.Time) {
 	}
 }
 
-// Claim implements [idempotency.Store].
+// Claim implements [idempotency.Store]: it makes the caller the record's owner, or reports why it cannot.
 func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err
@@ -162,7 +161,7 @@ func (s *Store) withRecord(ctx context.Context, k idempotency.Key, f func(rec *r
 	return f(s.lookup(k, now), now)
 }
 
-// Renew implements [idempotency.Store].
+// Renew implements [idempotency.Store]: it extends the owner's lease on an IN_PROGRESS record.
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
 	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.owner != r.Owner || rec.State != idempotency.StateInProgress {

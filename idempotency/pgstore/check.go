@@ -21,7 +21,7 @@ type serverInfo struct {
 	isStandby                                     bool   // the server is in recovery
 	readOnly                                      string // the setting transaction_read_only
 	isolation                                     string // the setting default_transaction_isolation
-	syncCommit, fsync, fullPageWrites, searchPath string // the PostgreSQL setting that the name stands for
+	syncCommit, fsync, fullPageWrites, searchPath string // the server's value of the setting of that name
 	standbyCount                                  int    // standbys, without backups and logical subscribers
 	standbyNames                                  string // the setting synchronous_standby_names
 	persistence                                   string // the table's relpersistence, or "" if it is missing
@@ -163,8 +163,7 @@ func (s *Store) probeAndRollBack(ctx context.Context, tx *sql.Tx) error {
 	return (&Store{s.pool, tx, s.stmts}).probeLifecycle(ctx)
 }
 
-// probeLifecycle makes the store calls of one request on a temporary record. The
-// last call deletes the record.
+// probeLifecycle makes the store calls of one request on a temporary record, which the last call deletes.
 func (s *Store) probeLifecycle(ctx context.Context) error {
 	const lease = time.Minute
 	owner := idempotency.NewToken()

@@ -9,8 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
-// A driverTx is a transaction of database/sql or pgx. A context limits only the call that it is
-// passed to.
+// A driverTx is a transaction of database/sql or pgx. A context limits only the call that it is passed to.
 type driverTx interface {
 	// Handle and Interrupt implement [guardaccess.Tx].
 	Handle() any
@@ -60,12 +59,13 @@ func beginSQL(ctx context.Context, db *sql.DB, level sql.IsolationLevel) (driver
 // Handle returns the *sql.Tx that operations get from [Tx].
 func (t *sqlTx) Handle() any { return t.tx }
 
-// Interrupt rolls back, which frees the connection. It is safe while the operation uses tx.
+// Interrupt rolls back, which is safe while the operation uses tx. It returns true: the connection is free.
 func (t *sqlTx) Interrupt() bool {
 	t.rollbackOnce.Do(func() { t.rollbackErr = t.tx.Rollback() })
 	return true
 }
 
+// exec executes statement in the transaction, and returns the number of rows affected.
 func (t *sqlTx) exec(ctx context.Context, statement string, args ...any) (int64, error) {
 	result, err := t.tx.ExecContext(ctx, statement, args...)
 	if err != nil {

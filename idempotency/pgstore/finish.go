@@ -13,15 +13,17 @@ import (
 // the record. It is not a final answer, so the call may be retried.
 var errConcurrentUpdate = errors.New("pgstore: record was modified concurrently on every try")
 
-// priorRow holds a record's owner and state as they were when a statement
-// began. If the statement changed nothing, they show why.
-type priorRow struct{ owner, state sql.NullString }
+// priorRow holds a record's owner and state from before a statement. If that changed nothing, they show why.
+type priorRow struct {
+	owner sql.NullString // the owner's token before Complete or Abandon ran; NULL if there was no record
+	state sql.NullString // the record's state before Complete or Abandon ran; NULL if there was no record
+}
 
 func (p priorRow) matches(owner idempotency.Token, state idempotency.State) bool {
 	return p.owner.String == string(owner) && p.state.String == state.String()
 }
 
-// Complete implements [idempotency.Store].
+// Complete implements [idempotency.Store]: it stores the owner's result, and marks the record SUCCESS.
 func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
 	began := sql.NullTime{Time: r.StartedAt, Valid: !r.StartedAt.IsZero()}
 	response := r.Response
@@ -92,7 +94,8 @@ func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency
 	return err
 }
 
-// Abandon implements [idempotency.Store].
+// Abandon gives up a record whose current attempt had no effect. It deletes the record, or leaves
+// it UNKNOWN if an earlier attempt may have taken effect. It implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	for range maxAttempts {
 		var done bool
@@ -112,7 +115,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 	return errConcurrentUpdate
 }
 
-// Resolve implements [idempotency.Resolver].
+// Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	var n int
 	err := s.db.QueryRowContext(ctx, s.stmts.resolve, resolveArgs(r)...).Scan(&n)

@@ -66,7 +66,7 @@ func Hold[L any](ctx context.Context, locker multiLocker[L], keys ...string) (L,
 	return leases, nil
 }
 
-// multiLocker matches *redlock.Locker, so that this package need not import it.
+// A multiLocker locks several keys while fn runs. It matches *redlock.Locker, which this package need not import.
 type multiLocker[L any] interface {
 	DoAll(ctx context.Context, keys []string, fn func(context.Context, L) error) error
 }

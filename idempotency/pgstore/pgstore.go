@@ -138,13 +138,14 @@ func (s *Store) Schema() string { return s.stmts.schema }
 
 // recordRow holds the columns of one record.
 type recordRow struct {
-	fingerprint, state, owner, holder, reason string    // as in idempotency.Record; owner is the owner's Token
-	leaseUntil, startedAt, expiresAt          time.Time // as in idempotency.Record, by the server's clock
-	attempt                                   int64     // starts at 1, and increases with each takeover
-	response                                  []byte    // the encoded result to replay
+	fingerprint, state, owner        string    // the first request's fingerprint, the State's name and the owner's Token
+	holder, reason                   string    // the name of the owner's process, and why the record became UNKNOWN
+	leaseUntil, startedAt, expiresAt time.Time // as in idempotency.Record, by the server's clock
+	attempt                          int64     // starts at 1, and increases with each takeover
+	response                         []byte    // the encoded result to replay
 
-	// takenOver is the state before the last takeover. In a SUCCESS record, it is synchronousMark
-	// if replays must wait for a standby.
+	// takenOver is the state before the last takeover. In a SUCCESS record, it is instead the text
+	// synchronousMark if replays must wait for a standby.
 	takenOver sql.NullString
 }
 
@@ -238,7 +239,7 @@ func claimFromRow(k idempotency.Key, r recordRow, now time.Time, claimed, same b
 	return c, !open || c.Left > 0
 }
 
-// updateOwned executes a statement that updates the record owned by the caller.
+// updateOwned executes an update of the caller's record, and returns ErrLeaseLost if no row matched.
 func (s *Store) updateOwned(ctx context.Context, statement string, args ...any) error {
 	return checkUpdated(s.db.ExecContext(ctx, statement, args...))
 }
@@ -257,12 +258,12 @@ func checkUpdated(result sql.Result, err error) error {
 	return nil
 }
 
-// Renew implements [idempotency.Store].
+// Renew implements [idempotency.Store]: it extends the owner's lease on an IN_PROGRESS record.
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
 	return s.updateOwned(ctx, s.stmts.renew, r.Key.String(), string(r.Owner), micros(r.Lease), micros(r.Retention))
 }
 
-// MarkUnknown implements [idempotency.Store].
+// MarkUnknown implements [idempotency.Store]: the owner marks its record UNKNOWN, for a takeover after r.Pause.
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
 	return s.updateOwned(ctx, s.stmts.unknown, r.Key.String(), string(r.Owner), r.Reason, micros(r.Pause), micros(r.Retention))
 }

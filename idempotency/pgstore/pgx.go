@@ -34,10 +34,10 @@ func CompletePgx[T pgxTag](ctx context.Context, tx pgxTx[T], s *Store, ex *idemp
 	return s.completeWith(ctx, exec, ex, result)
 }
 
-// pgxTag matches pgconn.CommandTag.
+// pgxTag matches pgconn.CommandTag, the result of a statement, so that this package need not import pgx.
 type pgxTag interface{ RowsAffected() int64 }
 
-// pgxTx matches pgx.Tx.
+// pgxTx matches pgx.Tx, with the methods that CompletePgx needs, so that this package need not import pgx.
 type pgxTx[T pgxTag] interface {
 	Exec(ctx context.Context, statement string, args ...any) (T, error)
 	Commit(ctx context.Context) error // never called; excludes pools and connections

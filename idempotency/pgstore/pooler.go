@@ -16,8 +16,9 @@ import (
 var errMisbound = errors.New("the driver sends a statement and its arguments in separate transactions, and the connections share server sessions, " +
 	"so arguments can reach another client's statement and change or return the wrong rows")
 
-// checkSessions returns an error if connections are seen to share server sessions, which is unsafe
-// if bindsLate is true. It does not try to provoke misdirected arguments, and so cannot cause harm.
+// checkSessions returns an error if connections are seen to share server sessions, as behind a pooler.
+// Call it only for a driver that sends a statement and its arguments in separate transactions, for
+// which that is unsafe. It does not try to provoke misdirected arguments, and so cannot cause harm.
 func (s *Store) checkSessions(ctx context.Context) error {
 	if shared, err := s.sharesSessions(ctx); err != nil || !shared {
 		return addRemedy(err)
@@ -51,9 +52,9 @@ const (
 	basicConns = 2
 )
 
-// connWait returns how long sharesSessions waits for a connection and its session. None may come:
-// the application or concurrent calls of Check may hold them all, or a pooler in session mode may
-// have none left. The wait for an extra one, beyond basicConns, is short and spares ctx's deadline.
+// connWait returns how long the check for a pooler waits for a connection and its session. None may come: the
+// application or concurrent calls of Check may hold them all, or a pooler in session mode may have none left.
+// An extra connection, one after the first two, gets at most 500 ms and a quarter of ctx's remaining time.
 func connWait(ctx context.Context, extra bool) time.Duration {
 	if !extra {
 		return 5 * time.Second
@@ -99,8 +100,8 @@ func (s *Store) sharesSessions(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// connsToCompare returns how many connections sharesSessions takes from a pool. It counts on
-// waiting for up to basicConns, but takes more only if they are free.
+// connsToCompare returns how many connections the check for a pooler takes from a pool. It counts
+// on waiting for up to two (basicConns), but takes more only if they are free.
 func connsToCompare(pool sql.DBStats) int {
 	limit := pool.MaxOpenConnections
 	if limit == 0 {
@@ -109,14 +110,13 @@ func connsToCompare(pool sql.DBStats) int {
 	return min(comparedConns, limit, max(basicConns, limit-pool.InUse))
 }
 
-// A sessionsResult lists the process IDs of the sessions that served one connection.
+// A sessionsResult lists the server sessions that answered one connection's queries. Several reveal a pooler.
 type sessionsResult struct {
-	pids []int // server process IDs, without consecutive repeats; empty after an error or a timeout
+	pids []int // process IDs that served one connection's queries, without consecutive repeats; empty on failure
 	err  error // why the connection could not be taken or queried
 }
 
-// awaitSessions returns a connection's session IDs from result, or none after wait or if ctx is
-// done.
+// awaitSessions returns a connection's session IDs from result, or none after wait or if ctx is done.
 func awaitSessions(ctx context.Context, wait time.Duration, result <-chan sessionsResult) sessionsResult {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -128,8 +128,9 @@ func awaitSessions(ctx context.Context, wait time.Duration, result <-chan sessio
 	}
 }
 
-// holdConn takes a connection, sends its sessions' process IDs to result, and keeps it until ctx is
-// done.
+// holdConn takes a connection, queries its server process ID repeatedly, and sends the IDs to result: behind
+// a pooler, they can differ. It keeps the connection until ctx is done, so that the next call gets another.
+// An extra connection, one after the first two, is then always closed instead of returning to the pool.
 func (s *Store) holdConn(ctx context.Context, extra bool, result chan<- sessionsResult) {
 	conn, err := s.pool.Conn(ctx)
 	if err != nil {

@@ -42,13 +42,13 @@ type statements struct {
 	table         string // the table's quoted name
 	listOpen      string // SQL that reads a page of the records that are not SUCCESS
 	deleteExpired string // SQL that deletes a batch of expired records
+	schema        string // SQL that creates the table and its indexes if the table is missing; see Store.Schema
 
-	// Each holds the SQL of the Store method of its name (unknown: MarkUnknown), from NAME.sql.
-	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, check string
+	// Each holds the SQL that the Store method of its name executes (unknown: MarkUnknown), from NAME.sql.
+	claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, check string
 }
 
-// buildStatements returns the statements for table. Its error continues a
-// sentence that begins with the name of the setting.
+// buildStatements returns the statements for table. Its error is worded to follow the name of the setting.
 func buildStatements(table string) (statements, error) {
 	if table == "" {
 		table = "idempotency_record"

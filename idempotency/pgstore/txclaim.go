@@ -111,8 +111,9 @@ func firstAttempt(outcome idempotency.Outcome) txClaim {
 	return txClaim{Claim: idempotency.Claim{Outcome: outcome, Record: idempotency.Record{Attempt: 1}}}
 }
 
-// readDuplicate reads the key's committed record after a failed claim, and returns the outcome. It
-// restarts tx in READ COMMITTED, which shows the latest record and cannot abort SERIALIZABLE operations.
+// readDuplicate reads the key's committed record after a failed claim, and returns the outcome. A
+// record that expired less than expiryGrace() ago still counts. It restarts tx in READ COMMITTED,
+// which shows the latest record and cannot abort SERIALIZABLE operations.
 func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, expiryGrace func() time.Duration) (txClaim, error) {
 	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
 		return txClaim{}, err

@@ -27,7 +27,7 @@ func (t *operationTx) KeepsSnapshot(ctx context.Context) (bool, error) {
 	return keeps, err
 }
 
-// Commit stores response in the record, if there is one, and commits unless check then fails.
+// Commit stores response in the record, if t has a record. It then commits, or rolls back if check fails.
 func (t *operationTx) Commit(ctx context.Context, response []byte, check func() error) error {
 	marked, err := t.complete(ctx, response)
 	if err != nil {
@@ -44,7 +44,7 @@ func (t *operationTx) Commit(ctx context.Context, response []byte, check func() 
 	return err
 }
 
-// Reject undoes the operation's writes, and commits only the record with response.
+// Reject undoes the operation's writes, and commits only the record with response, unless check fails.
 func (t *operationTx) Reject(ctx context.Context, response []byte, check func() error) error {
 	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
 		return t.fail(ctx, err)

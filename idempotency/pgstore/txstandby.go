@@ -50,8 +50,8 @@ type replayTx struct {
 	request idempotency.ClaimRequest // the duplicate's claim, whose Key and Retention are used by Retain
 }
 
-// beginReplay locks the row of a record with synchronousMark, so that committing tx will wait for a
-// standby. If the replay need not wait, it rolls back and returns nil.
+// beginReplay prepares the replay of a record that a synchronous standby may lack. It locks the row,
+// so that committing tx waits for the standby. If no wait is needed, it rolls back and returns nil.
 func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (guardaccess.ReplayTx, error) {
 	locked, err := tx.exec(ctx, s.stmts.lockForReplay, r.Key.String())
 	if err != nil || locked == 0 {
@@ -63,7 +63,8 @@ func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.Cl
 
 func (t *replayTx) Rollback(ctx context.Context) error { return t.rollback(ctx) }
 
-// AwaitStandby commits t. A standby receives the log in order, so it then has the record too.
+// AwaitStandby waits until a synchronous standby has the record to be replayed. It commits t, whose row lock
+// is logged, so the commit waits for the standby. That receives the log in order, so it has the record too.
 func (t *replayTx) AwaitStandby(ctx context.Context) error {
 	return confirmCommit(ctx, t, true)
 }

@@ -77,9 +77,9 @@ type txStatements struct {
 	claim, read, resolve, deleteExpired string
 }
 
-// buildTxStatements returns the SQL for table, whose name must be qualified because an operation
-// may change its search_path. oid separates the advisory locks of different tables. mayMark says
-// whether the role may update taken_over, which holds synchronousMark.
+// buildTxStatements returns the SQL for table, whose name must be qualified because an operation may change
+// its search_path. oid separates the advisory locks of different tables. If mayMark is false, the role may
+// not update the column taken_over, so the SQL does not mark records whose replays must wait for a standby.
 func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.Duration) txStatements {
 	mark := ""
 	if mayMark {

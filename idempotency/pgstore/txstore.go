@@ -22,6 +22,7 @@ type txStore struct {
 	ownTimeouts string             // SQL that applies StoreTimeout to a transaction that runs no operation
 }
 
+// MaxConns returns the pool's connection limit, including any spare, or zero if it has none or hides it.
 func (s *txStore) MaxConns() int { return s.maxConns() }
 
 // begin begins a transaction at level, and adds the likely cause or remedy to an error.
@@ -78,9 +79,8 @@ func (s *txStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Recor
 	return r.toRecord(k), nil
 }
 
-// Resolve completes or deletes a record according to an operator's verdict. It returns
-// ErrNotUnknown unless the record has r.Attempt and is UNKNOWN, or IN_PROGRESS with an expired
-// lease.
+// Resolve completes or deletes a record according to an operator's verdict. It returns ErrNotUnknown
+// unless the record has r.Attempt and is UNKNOWN, or IN_PROGRESS with an expired lease.
 func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	return s.transact(ctx, s.ownTimeouts, func(tx driverTx) error {
 		var n int

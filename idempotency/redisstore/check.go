@@ -10,8 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// minVersion is the oldest major version of Redis in which a script can write after
-// reading the clock.
+// minVersion is the oldest major version of Redis in which a script can write after reading the clock.
 const minVersion = 5
 
 // Check verifies that the server, or every master of a cluster, can store
@@ -97,8 +96,7 @@ func isCommandRefused(err error) bool {
 	return isCommandDenied(err) || redis.HasErrorPrefix(err, "unknown command")
 }
 
-// isCommandDenied reports whether an ACL denies a command, as opposed to its key.
-// The server checks the command first.
+// isCommandDenied reports whether an ACL denies a command, as opposed to its key, which is checked later.
 func isCommandDenied(err error) bool {
 	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run the")
 }
@@ -118,7 +116,7 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 	return nil
 }
 
-// checkServerInfo returns an error if the INFO fields show a server that is unfit to store records.
+// checkServerInfo returns an error if INFO shows a server that is loading, too old, a replica, or can lose records.
 func checkServerInfo(fields map[string]string) error {
 	if fields["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
 		return errors.New("redisstore: server is loading its data: check again when it has finished")

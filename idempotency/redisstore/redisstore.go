@@ -82,10 +82,12 @@ func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempoten
 	return cmd
 }
 
-// redactedError omits the command arguments echoed in a server error, which include
-// the caller's key and the owner's token.
-type redactedError struct{ err error }
+// redactedError omits the command arguments that a server error echoes, such as the key and the owner's token.
+type redactedError struct {
+	err error // the original error, whose text may still contain keys and tokens
+}
 
+// Error returns the error's text without the command arguments that Redis echoed, such as keys and tokens.
 func (e redactedError) Error() string { return reason.WithoutWords(e.err.Error()) }
 func (e redactedError) Unwrap() error { return e.err }
 
@@ -99,7 +101,7 @@ func (s *Store) runOwnerScript(ctx context.Context, script *redis.Script, k idem
 	return code, err
 }
 
-// Claim implements [idempotency.Store].
+// Claim implements [idempotency.Store]: it makes the caller the record's owner, or reports why it cannot.
 func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err
@@ -115,13 +117,13 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	return readClaim(r.Key, reply)
 }
 
-// Renew implements [idempotency.Store].
+// Renew implements [idempotency.Store]: it extends the owner's lease on an IN_PROGRESS record.
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
 	_, err := s.runOwnerScript(ctx, renewScript, r.Key, string(r.Owner), millis(r.Lease), millis(r.Retention))
 	return err
 }
 
-// Complete implements [idempotency.Store].
+// Complete implements [idempotency.Store]: it stores the owner's result, and marks the record SUCCESS.
 func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
 	began := ""
 	if !r.StartedAt.IsZero() {
@@ -132,19 +134,20 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	return idempotency.Completion(code), err
 }
 
-// MarkUnknown implements [idempotency.Store].
+// MarkUnknown implements [idempotency.Store]: the owner marks its record UNKNOWN, for a takeover after r.Pause.
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
 	_, err := s.runOwnerScript(ctx, unknownScript, r.Key, string(r.Owner), r.Reason, millis(r.Pause), millis(r.Retention))
 	return err
 }
 
-// Abandon implements [idempotency.Store].
+// Abandon gives up a record whose current attempt had no effect. It deletes the record, or leaves
+// it UNKNOWN if an earlier attempt may have taken effect. It implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	_, err := s.runOwnerScript(ctx, abandonScript, r.Key, string(r.Owner), formatBool(r.Reconciled))
 	return err
 }
 
-// Resolve implements [idempotency.Resolver].
+// Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	code, err := s.runScript(ctx, resolveScript, r.Key, r.Attempt, formatBool(r.Happened), r.Response, millis(r.Retention)).Int()
 	if err == nil && code == 0 {
