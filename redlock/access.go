@@ -95,7 +95,7 @@ func (a access) ForClaims(hold time.Duration) *Locker {
 	return derived
 }
 
-// Discard deletes key wherever it has token, without waiting for the replies.
+// Discard frees a lock that a job has abandoned, on each node where key has token. It does not wait.
 func (a access) Discard(key, token string) { a.l.discard(key, Token(token)) }
 
 // WasFreed reports whether a majority has lost the key of held, a *Lease, before it expired.

@@ -31,8 +31,9 @@ func (l *Locker) recordUnanswered(res result, start clock.Instant) {
 	}
 }
 
-// checkLatency measures whether the nodes are still too slow, and returns a failure if so. It
-// extends key with a new token, which changes nothing and needs no further permission.
+// checkLatency measures whether a majority still takes too long for NodeTimeout. If so, it fails with
+// ErrNoQuorum, or with the reason why the call was interrupted. It extends key with a new token, which
+// changes nothing and needs no further permission.
 func (l *Locker) checkLatency(ctx context.Context, key string) result {
 	op := Op{Kind: OpExtend, Key: l.prefixedKey(key), Token: newToken(), TTL: l.ttl}
 	outcome, cast := l.nodes.Start(round.Spec{Op: op, Start: l.clock.Now(), Timeout: l.nodeTimeout}).Wait(ctx)

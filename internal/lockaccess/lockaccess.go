@@ -58,7 +58,7 @@ type Access[L any] interface {
 	WithoutNotice() L
 	// ForClaims returns a Locker without fencing or notice, whose TTL is hold or MaxTTL if less.
 	ForClaims(hold time.Duration) L
-	// Discard releases a lease that has been handed over. It does not wait.
+	// Discard deletes key wherever it has token, to free an abandoned lock or claim. It does not wait.
 	Discard(key, token string)
 	// WasFreed reports whether a majority is known to have lost the key of lease, a
 	// *redlock.Lease, before it expired. It asks the nodes, and ends the lease if so.

@@ -161,8 +161,8 @@ const (
 	OpSwap
 )
 
-// Swapper is an optional interface of a [Node] that can replace the lock token in a held key.
-// Locker.TakeOver requires it.
+// Swapper is an optional interface by which a [Node] declares that it supports [OpSwap], which
+// replaces the lock token in a held key. Locker.TakeOver requires it.
 type Swapper interface {
 	// CanSwap reports whether the node's connections support [OpSwap].
 	CanSwap() bool

@@ -256,8 +256,8 @@ func (v *Voters) Quarantined(i int, began, now clock.Instant) *node.QuarantineEr
 // began, or nil. [Count] can then make the vote unknown, so that it does not end the lease.
 //
 // Only quarantines that every client observes qualify. A restart does if no proxy can hide it, and
-// neither Rules.Durable nor Rules.Anonymous is set. A failover, which all clients must detect with
-// Rules.Strict, does as long as the other nodes can form a quorum and so save the lease.
+// neither Config.DurableNodes nor Config.AllowUnidentified is set. A failover, which all clients must
+// detect with Config.Strict, does as long as the other nodes can form a quorum and so save the lease.
 func (v *Voters) ExcusingQuarantine(i int, began, now clock.Instant) *node.QuarantineError {
 	v.mu.Lock()
 	restarted := v.nodes[i].cause == node.CauseRestart && !v.nodes[i].proxied

@@ -18,7 +18,7 @@ type loginHistory struct {
 	writes writeHistory // recent operations on any of the node's connections
 }
 
-// A writeHistory describes the recent operations that a node has been sent, other than inspections.
+// A writeHistory lists the keys that a node was recently asked to write, to test a new login against them.
 type writeHistory struct {
 	keys        recentKeys // keys of recent operations, whether granted or not
 	granted     recentKeys // keys on which the node recently voted yes; login checks test whether a user may set them
