@@ -153,7 +153,8 @@ type Info struct {
 	Degraded bool
 
 	// Stored reports whether the store is up to date for retries: it has saved
-	// the result, marked the outcome unknown, or freed the key.
+	// the result, marked the outcome unknown, or freed the key. It is also true
+	// for a duplicate, which has nothing to store.
 	Stored bool
 
 	// StoreErr is the error that prevented the store from being updated.

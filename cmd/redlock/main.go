@@ -40,6 +40,7 @@ var program = cli.Program{
 	Help:   help,
 }
 
+// main runs a subcommand. A guardian process never gets here; see init in package child.
 func main() {
 	args := os.Args[1:]
 	if len(args) == 0 || args[0] != "exec" {

@@ -33,11 +33,12 @@ const (
 WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
 )
 
-// wantsMark reports whether replays of the record should wait for a standby if its commit does.
+// wantsMark reports whether the record may get synchronousMark, which makes each replay wait for a
+// standby. setMark adds the mark only if this commit waits for one too.
 //
-// Those of a windowed record do not: if one failed, its retry could miss the window and execute
-// again. Nor do those after Reject, which leaves no writes to lose, and has undone the operation's
-// own choice of synchronous_commit.
+// A windowed record is never marked: if a replay's wait failed, the retry could miss the window and
+// execute again. Nor is a record after Reject, which leaves no writes to lose, and has also undone any
+// setting of synchronous_commit by the operation.
 func (t *operationTx) wantsMark() bool {
 	windowed := strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
 	return !windowed && !t.rejected

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// awaitNodes checks the nodes, and returns their state once none is quarantined. It waits even if a
-// majority could vote, so that all libraries use the same servers.
+// awaitNodes checks the nodes, waits until none is quarantined, and returns their state before the wait.
+// It waits even if a majority could vote, so that all libraries use the same servers.
 func (c contest) awaitNodes(ctx context.Context) ([]cluster.NodeState, error) {
 	checked, err := c.checkNodes(ctx)
 	if err != nil {

@@ -51,8 +51,8 @@ func (p *Process) signalOtherGroups(sig syscall.Signal) (pids []int) {
 	return pids
 }
 
-// signalOrphans sends sig to the command's descendants in other groups of the session whose parent
-// has exited. The others are left to their parents, so that they do not get sig twice.
+// signalOrphans sends sig to the descendants outside the command's group that this process adopted
+// when their parents exited. The others are left to their parents, so that they do not get sig twice.
 func (p *Process) signalOrphans(sig syscall.Signal) {
 	for _, d := range p.members() {
 		if d.group != p.pid && d.parent == os.Getpid() {
