@@ -128,7 +128,7 @@
 //
 //	at 1s failback n1       # the last replaced master returns with its keys and marker
 //	at 1s for 2s swapdb n1  # swap the database for an empty one, and back
-//	at 1s unused n1         # write a marker without a wait, like InitUnused
+//	at 1s unused n1         # write a marker without a quarantine, like InitUnused
 //	at 1s for 2s freeze c1  # pause a client and stop all of its clocks
 //
 // # Waiting

@@ -62,7 +62,7 @@ func (n *node) writeFirstMarker() {
 	n.writeMarker(&d, wait, age)
 }
 
-// markUnused gives n a new marker without a wait, as redlock.InitUnused does.
+// markUnused gives n a new marker without a quarantine, as redlock.InitUnused does.
 func markUnused(n *node, _ Fault) func() {
 	d := n.world.dice.on(forMarker, uint64(n.id), uint64(n.world.now))
 	n.writeMarker(&d, 0, 0)

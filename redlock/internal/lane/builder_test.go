@@ -126,7 +126,7 @@ func TestBatchesPreserveKeyOrderInRandomQueues(t *testing.T) {
 		var sent []*Request
 		for _, batch := range arrange(slices.Clone(queue)) {
 			if n := len(batch.calls); n > MaxBatchSize || n == 0 {
-				t.Fatalf("got a batch of %d calls, want 1 to MaxBatchSize", n)
+				t.Fatalf("got a batch of %d requests, want 1 to MaxBatchSize", n)
 			}
 			sent = append(sent, batch.calls...)
 		}

@@ -99,7 +99,7 @@ func notSent(command string) func(*respfake.Server, node.Conn, string, string) b
 	return func(s *respfake.Server, _ node.Conn, _, _ string) bool { return len(s.Log(command)) == 0 }
 }
 
-// Each new field of redis.Options must be listed in Taken, and tested
+// Each new field of redis.Options must be listed in CopiedOptions, and tested
 // if nodes use it.
 func TestEveryGoRedisOptionIsClassified(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[redis.Options]()) {
