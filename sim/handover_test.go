@@ -13,7 +13,7 @@ import (
 // Leases move between processes under contention. No client, including the
 // previous holder, may delete a resumed lease.
 func TestResumedLeaseStaysHeld(t *testing.T) {
-	for seed := *start; seed < *start+uint64(max(1, seedCount(swarmSeeds)/50)); seed++ {
+	for seed := *start; seed < *start+uint64(max(1, seedCount(swarmSeeds)/15)); seed++ {
 		p, err := Parse(fmt.Sprintf("seed %d\ntimely\nkeeping\nfenced\nnodes 3\nclients 3\nworkers 2\nttl 1s\nmaxttl 1s\nslow 0.05\nslowest 100ms\nlost 0.01", seed))
 		if err != nil {
 			t.Fatal(err)
