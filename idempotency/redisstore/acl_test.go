@@ -26,13 +26,15 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 	}
 	rules := documented(`(?m)^ACL SETUSER idem (.*)`)
 	for name, test := range map[string]struct {
-		db      int
-		cluster bool
-		extra   string
+		db       int
+		cluster  bool
+		readOnly bool
+		extra    string
 	}{
-		"server":   {},
-		"database": {db: 1, extra: documented("other than 0, add `(.*?)`")},
-		"cluster":  {cluster: true, extra: documented("On a Cluster, add `(.*?)`")},
+		"server":                {},
+		"database":              {db: 1, extra: documented("other than 0, add `(.*?)`")},
+		"cluster":               {cluster: true, extra: documented("On a Cluster, add `(.*?)`")},
+		"cluster with ReadOnly": {cluster: true, readOnly: true, extra: documented("On a Cluster, add `(.*?)`")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var servers []*redis.Client
@@ -51,7 +53,7 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 			defer admin.Close()
 
 			client := redis.NewUniversalClient(&redis.UniversalOptions{
-				Addrs: []string{addr}, DB: test.db, IsClusterMode: test.cluster, ReadOnly: test.cluster,
+				Addrs: []string{addr}, DB: test.db, IsClusterMode: test.cluster, ReadOnly: test.readOnly,
 				Username: "idem", Password: "password", ContextTimeoutEnabled: true, ReadTimeout: hang,
 			})
 			defer client.Close()
