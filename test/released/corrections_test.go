@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// corrections lists the edits to each release's tests, in the order applied.
+// corrections lists the edits to each replayed release's tests, in the order applied.
 // Change only the expectation that no longer holds, so that the rest of the test
 // still runs.
 var corrections = map[string][]correction{
@@ -43,15 +43,8 @@ var corrections = map[string][]correction{
 		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 200 * time.Millisecond", "StoreTimeout: time.Second"),
 	}),
 	"0b65cc1": telemetryCorrections,
-	"e148068": slices.Concat(telemetryCorrections, []correction{
-		{"redlock/reconnect_server_test.go", "flighttest.Eventually(", "poll.Equal(", "the helper is in package poll"},
-		{"redlock/reconnect_server_test.go", "import (", `import ("` + library + `/internal/harness/poll"`, "the helper is in package poll"},
-	}),
 	"e7b91fc": telemetryCorrections,
-	"aaf0041": telemetryCorrections,
 	"66ba796": slices.Concat(telemetryCorrections, toolchainCorrections),
-	"3096ccb": slices.Concat(telemetryCorrections, toolchainCorrections),
-	"20bba3b": slices.Concat(telemetryCorrections, toolchainCorrections),
 	"12af9de": slices.Concat(telemetryCorrections, toolchainCorrections),
 }
 

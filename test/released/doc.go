@@ -8,9 +8,10 @@
 //
 //   - apidiff finds no incompatible change in the root, telemetry and bench
 //     modules since the latest release.
-//   - Each release's black-box tests and examples pass against the working
-//     tree, except those of internal packages. This covers behavior and the
-//     library's metrics.
+//   - Released black-box tests and examples pass against the working tree, except
+//     those of internal packages. This covers behavior and the library's metrics.
+//     They are replayed for the first release of each format and for the latest
+//     release. Exclusion and stored data are tested for every release.
 //   - Released and current processes that compete for a lock exclude each other,
 //     also if those that support Config.Strict set it. Since format 3, that
 //     includes Config.Fair, readers and semaphores, and since format 4, shards.
@@ -75,4 +76,7 @@
 //     testdata/bench/NAME and testdata/orders/NAME. Move those in the "next"
 //     directories there, and delete the rest of those directories.
 //  6. Copy the entries of corrections that also apply to the new release.
+//  7. Unless the previous release was the first of its format, its tests are no
+//     longer replayed, so delete its corrections. Compare its tests with those of
+//     the new release, and add any case that would be lost to the working tree.
 package released

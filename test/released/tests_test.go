@@ -20,14 +20,14 @@ import (
 
 var runReleased = flag.String("released.run", "", "run only the released tests that match this regular expression")
 
-// TestReleasedTestsPass runs each release's black-box tests and examples against
-// the working tree.
+// TestReleasedTestsPass runs the black-box tests and examples of the replayed releases
+// against the working tree.
 func TestReleasedTestsPass(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	redisproc.Require(t)
-	forEachRelease(t, func(t *testing.T, release past.Release) {
+	forEachOf(t, replayedReleases(past.Releases), func(t *testing.T, release past.Release) {
 		dir := t.TempDir()
 		packages := copyReleasedTests(t, past.Require(t, release), dir)
 		// Apply corrections first, so that they cannot edit the code under test.
@@ -51,6 +51,42 @@ func TestReleasedTestsPass(t *testing.T) {
 			})
 		}
 	})
+}
+
+// replayedReleases returns the first release of each format, and the latest release.
+// The tests of the others are nearly all copies of theirs.
+func replayedReleases(releases []past.Release) (replayed []past.Release) {
+	for i, release := range releases {
+		startsFormat := i == 0 || release.Format != releases[i-1].Format
+		isLatest := i == len(releases)-1
+		if startsFormat || isLatest {
+			replayed = append(replayed, release)
+		}
+	}
+	return replayed
+}
+
+func TestReplayedReleasesAreFirstOfEachFormatAndLatest(t *testing.T) {
+	for _, tt := range []struct {
+		formats []int // of the releases a, b, c and so on
+		want    string
+	}{
+		{[]int{1}, "a"},
+		{[]int{1, 1, 2}, "ac"},
+		{[]int{1, 1, 2, 2, 2}, "ace"},
+	} {
+		var releases []past.Release
+		for i, format := range tt.formats {
+			releases = append(releases, past.Release{Commit: string(rune('a' + i)), Format: format})
+		}
+		got := ""
+		for _, release := range replayedReleases(releases) {
+			got += release.Commit
+		}
+		if got != tt.want {
+			t.Errorf("with formats %v, replayed %q, want %q", tt.formats, got, tt.want)
+		}
+	}
 }
 
 // moduleOf returns the directory of the library module that contains file, or ""

@@ -63,13 +63,16 @@ func build(t *testing.T, dir string, env ...string) string {
 // forEachRelease runs f as a subtest for each release.
 func forEachRelease(t *testing.T, f func(*testing.T, past.Release)) { forEachSince(t, 1, f) }
 
-// forEachSince runs f as a subtest for each release of the given format or later. With
-// -short, it skips all but the latest.
+// forEachSince runs f as a subtest for each release of the given format or later.
 func forEachSince(t *testing.T, format int, f func(*testing.T, past.Release)) {
-	for _, release := range past.Releases {
-		if release.Format < format {
-			continue
-		}
+	isOlder := func(r past.Release) bool { return r.Format < format }
+	forEachOf(t, slices.DeleteFunc(slices.Clone(past.Releases), isOlder), f)
+}
+
+// forEachOf runs f as a subtest for each of releases. With -short, it skips all but the
+// latest release.
+func forEachOf(t *testing.T, releases []past.Release, f func(*testing.T, past.Release)) {
+	for _, release := range releases {
 		t.Run(release.Name(), func(t *testing.T) {
 			if testing.Short() && release.Commit != past.Latest().Commit {
 				t.Skip("slow")

@@ -165,7 +165,7 @@ func suiteOf(name string, tests map[string][]string, flags ...string) suite {
 }
 
 // runRelease omits the race detector, because these tests build and run other programs. Each
-// release adds a few minutes, so the usual timeout is too short.
+// replayed release adds a few minutes, so the usual timeout is too short.
 func (r *runner) runRelease(ctx context.Context) error {
 	r.test(ctx, suite{name: "release", packages: []string{releasedPackage}, flags: []string{"-timeout=60m"}})
 	return nil
