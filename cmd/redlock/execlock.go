@@ -19,7 +19,7 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 // runLocked calls fn under the lock, after waiting for up to s.wait. Only the wait
 // depends on ctx, so fn must ignore its own context.
 //
-// It is the outermost of the retry mechanisms listed in redlock/jobs/retry.go.
+// It is the outermost of the nested retries that docs/design.md lists.
 func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
 	// Call the library repeatedly, to report the first failure and because jobs.Once does not wait for
 	// an earlier tick's run. JoinAll makes the calls count as one tick, even if this process is paused.

@@ -10,55 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Retry mechanisms
-//
-// "redlock exec -at-least -wait" nests eight retry mechanisms between the command line and
-// a connection. None repeats a job that has started. Outermost first:
-//
-//  1. execSettings.runLocked, in cmd/redlock, repeats Once after an outage, or while an earlier
-//     tick's run holds the lock. Its first call does not wait, so that it can report the
-//     cause. Bound: a signal or -wait, and then one last call that does not wait.
-//  2. job.tryThroughOutages repeats tryTick after a failure of the nodes, but not after
-//     ErrHeld. Bound: ctx, Close or the wait limit, which is the rest of -wait. It is
-//     bypassed by the calls that do not wait. jobcall.ErrUnknown ends both 1 and 2.
-//  3. job.claimTick repeats TryAcquire of the claim while each failure shows a new holder
-//     and no winner is certain. Bound: split.maxCalls (8) calls. The job's own lock is
-//     tried once, and enters at 4.
-//  4. retrier.run, called by Locker.tryWithin, repeats an attempt whose vote was split.
-//     Bound: NodeTimeout; for a claim, at most half of its TTL.
-//  5. Locker.repeatIfCutOff repeats an attempt, with a new lock token, if it had no quorum
-//     and 7 could not resend one of its operations. Bound: maxCutOffs (2) repeats, within
-//     the time of 4.
-//  6. Round.retryAbsent, in package round, submits an operation again to the lanes that
-//     rejected it, if the other nodes yield no quorum within half of the round's timeout.
-//     Releases and stamps are exempt. Bound: once, within that timeout.
-//  7. Lane.resend, in package lane, sends the operations that a failed connection left
-//     unanswered on the next one, if a second copy is safe. Bound: once for each operation.
-//  8. redisConn.sendBatch, in package redisnode, resends operations in another encoding
-//     after a rejection such as NOSCRIPT. Bound: three resends, on the same connection.
-//
-// For the job's records, two others take the place of 3 to 5:
-//
-//   - job.recordStart repeats a failed write of the start, after a new read. Bound:
-//     maxStartWrites (3) writes, a failed read or the loss of the lease.
-//   - recordReading.requireQuorum, in package redlock, repeats a read that has a quorum but
-//     that the wait limit may have interrupted. Bound: once, within NodeTimeout.
-//
-// Three more run in the background:
-//
-//   - Lane.Run reconnects to a node, which 6 and 7 rely on, and Lane.watchForStall replaces a
-//     stalled connection. With Sentinel or Cluster, an attempt to connect asks each known
-//     server for the master at most once. Bound: Close.
-//   - Lane.handleCleanupReply repeats a release whose effect is uncertain. Bound: Close, or
-//     until the key is known to be deleted or expired.
-//   - Lease.renew repeats a failed renewal of the job's lock. Between two renewals,
-//     extension.repeatRestores repeats denied restores. Bound: the end of the lease, or MaxHold.
-//
-// An attempt to connect is also repeated once if the process was frozen during it, and an
-// extension once if Placement.IsInconclusive says so. go-redis retries no lock operation, and
-// job.recordSuccess retries only for Ensure.
-// jobcall.Retries repeats nothing: it makes the calls of 1 count as one tick.
-
 // A tryFunc makes one attempt to run a job. wait is ctx with the Locker's wait limit, which
 // must not end the attempt once a quorum has replied: other hosts may by then have left the
 // job to this one. A failure before the job starts must be one for which [redlock.Ran] is
@@ -78,6 +29,8 @@ type tryFunc func(ctx, wait context.Context) error
 // Otherwise the loop ends in a pause, when ctx is done, the Locker is closed or the wait limit
 // passes. The error then wraps that cause and the failure that chooseFailure has kept. At the
 // wait limit, it also wraps ErrNoQuorum.
+//
+// It is one of the nested retries that docs/design.md lists.
 func (j *job) tryThroughOutages(ctx context.Context, try tryFunc, pause func(n int) time.Duration) error {
 	wait, stop := j.callerAccess.LimitWait(ctx)
 	defer stop()
