@@ -20,6 +20,7 @@ func TestEachImportRuleCanFail(t *testing.T) {
 		{"idempotency/pgstore", library + "redlock", "idempotency does not import redlock"},
 		{"redlock", library + "idempotency", "redlock does not import idempotency"},
 		{"redlock/internal/protocol", library + "internal/redisaddr", "the lock's decisions"}, // indirectly
+		{"idempotency/memstore", "github.com/redis/go-redis/v9", "only redisstore imports go-redis"},
 		{"redlock/internal/lane", library + "redlock/internal/protocol", "lane, protocol and redisnode"},
 		{"redlock/internal/redisnode", library + "redlock/internal/lane", "lane, protocol and redisnode"},
 		{"redlock/internal/round", library + "internal/harness/poll", "imports the harness"}, // through redlock
