@@ -1,6 +1,6 @@
 -- Implements the queue of a lock, as node.FairNode describes it. In the lock key, this
 -- code only creates the reservation where there is no key, and changes or deletes
--- only the reservation. A bug here can therefore cost time or order, but not safety.
+-- only the reservation. Exclusion depends on that: any other value belongs to a holder.
 local queueHeader = 'quorumlock queue\nv1 '
 local maxWaiters, waitTime, turnTime = 128, 5000, 300
 local unnotifiedTurn = 2300 -- covers the longest pause of a waiter that listens
