@@ -116,7 +116,7 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			case "doctor":
 				args = append(args, strings.Join(startNodes(t, 3), ","))
 			case "locks":
-				args = append(args, strings.Join(restoreNodes(t, past.Latest()), ","))
+				args = append(args, strings.Join(restoreNodes(t, past.NewestFormat()), ","))
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()

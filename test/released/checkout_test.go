@@ -24,9 +24,9 @@ import (
 func TestStoredTxRecordsKeepTheirEffect(t *testing.T) {
 	pgproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat["tx"], func(t *testing.T, release past.Release) {
-		t.Run("plain", func(t *testing.T) { testTxRecords(t, storedFile(release, "tx.sql"), false) })
-		t.Run("sealed", func(t *testing.T) { testTxRecords(t, storedFile(release, "tx-sealed.sql"), true) })
+	forEachSince(t, firstFormat["tx"], func(t *testing.T, format past.Format) {
+		t.Run("plain", func(t *testing.T) { testTxRecords(t, storedFile(format, "tx.sql"), false) })
+		t.Run("sealed", func(t *testing.T) { testTxRecords(t, storedFile(format, "tx-sealed.sql"), true) })
 	})
 }
 
@@ -64,8 +64,8 @@ func testTxRecords(t *testing.T, file string, sealed bool) {
 func TestStoredTxRecordsAreHonoredByStore(t *testing.T) {
 	pgproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat["tx"], func(t *testing.T, release past.Release) {
-		db := restoreRecentRows(t, storedFile(release, "tx.sql"))
+	forEachSince(t, firstFormat["tx"], func(t *testing.T, format past.Format) {
+		db := restoreRecentRows(t, storedFile(format, "tx.sql"))
 		checkout := newStoreCheckout(t, newPostgresStore(t, db))
 		checkReplay(t, checkout, scene.Committed, 201)
 		checkReplay(t, checkout, scene.Rejected, 402)
@@ -77,8 +77,8 @@ func TestStoredTxRecordsAreHonoredByStore(t *testing.T) {
 func TestStoredKeylessPostgresRecordsKeepTheirEffect(t *testing.T) {
 	pgproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat["keyless"], func(t *testing.T, release past.Release) {
-		db := restoreRecentRows(t, storedFile(release, "keyless.sql"))
+	forEachSince(t, firstFormat["keyless"], func(t *testing.T, format past.Format) {
+		db := restoreRecentRows(t, storedFile(format, "keyless.sql"))
 		keyless := scene.WithoutKey(newStoreCheckout(t, newPostgresStore(t, db)))
 		checkKeyless(t, keyless)
 		checkConflict(t, keyless, scene.Failed, "outcome-unknown")
@@ -91,8 +91,8 @@ func TestStoredKeylessPostgresRecordsKeepTheirEffect(t *testing.T) {
 func TestStoredKeylessRedisRecordsKeepTheirEffect(t *testing.T) {
 	redisproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat["keyless"], func(t *testing.T, release past.Release) {
-		server := restoreRecentHashes(t, storedFile(release, "keyless.redis"))
+	forEachSince(t, firstFormat["keyless"], func(t *testing.T, format past.Format) {
+		server := restoreRecentHashes(t, storedFile(format, "keyless.redis"))
 		keyless := scene.WithoutKey(newStoreCheckout(t, redisstore.New(server, redisstore.Config{})))
 		checkKeyless(t, keyless)
 		checkConflict(t, keyless, scene.Failed, "outcome-unknown")
@@ -104,12 +104,12 @@ func TestStoredKeylessRedisRecordsKeepTheirEffect(t *testing.T) {
 func TestStoredAdvisoryLockKeepsItsKey(t *testing.T) {
 	pgproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat["advisory"], func(t *testing.T, release past.Release) {
+	forEachSince(t, firstFormat["advisory"], func(t *testing.T, format past.Format) {
 		var recorded scene.AdvisoryLock
-		if err := json.Unmarshal([]byte(readFile(t, storedFile(release, "advisory.json"))), &recorded); err != nil {
+		if err := json.Unmarshal([]byte(readFile(t, storedFile(format, "advisory.json"))), &recorded); err != nil {
 			t.Fatal(err)
 		}
-		db := restoreRecentRows(t, storedFile(release, "tx.sql"))
+		db := restoreRecentRows(t, storedFile(format, "tx.sql"))
 		guard := newTxGuard(t, db, false)
 
 		// A restored table need not keep its OID, so the test computes the release's key. The

@@ -30,16 +30,16 @@ var firstFormat = map[string]int{
 	"tx-marked": 6,
 }
 
-// forEachStored runs f as a subtest for each release that has a fixture of the given kind,
+// forEachStored runs f as a subtest for each format that has a fixture of the given kind,
 // on servers that hold it. args are the servers' arguments.
-func forEachStored(t *testing.T, kind string, f func(t *testing.T, release past.Release, urls []string), args ...string) {
+func forEachStored(t *testing.T, kind string, f func(t *testing.T, format past.Format, urls []string), args ...string) {
 	redisproc.Require(t)
 	t.Parallel()
-	forEachSince(t, firstFormat[kind], func(t *testing.T, release past.Release) {
+	forEachSince(t, firstFormat[kind], func(t *testing.T, format past.Format) {
 		if kind == "shards" { // one server has all three
-			f(t, release, restoreKind(t, release, kind, []string{"redis://" + startCluster(t)}))
+			f(t, format, restoreKind(t, format, kind, []string{"redis://" + startCluster(t)}))
 		} else {
-			f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...)))
+			f(t, format, restoreKind(t, format, kind, startNodes(t, 3, args...)))
 		}
 	})
 }
@@ -85,7 +85,7 @@ func checkHeld(t *testing.T, caller string, try func(context.Context, string) (*
 // The markers name other server processes, as they do after a restart of durable nodes.
 func TestStoredMarkersLetNodesVote(t *testing.T) {
 	clitest.RequireStrict(t)
-	forEachStored(t, "marker", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "marker", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		cfg.Strict = true
 		if _, err := dial(t, urls, cfg).TryAcquire(t.Context(), "a"); err != nil {
@@ -102,7 +102,7 @@ func TestStoredMarkersLetNodesVote(t *testing.T) {
 }
 
 func TestStoredReadersExcludeOnlyWriters(t *testing.T) {
-	forEachStored(t, "readers", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "readers", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		fair := dial(t, urls, cfg)
 		cfg.Fair = false
@@ -124,7 +124,7 @@ func TestStoredReadersExcludeOnlyWriters(t *testing.T) {
 }
 
 func TestStoredWriterHoldsUpLaterReaders(t *testing.T) {
-	forEachStored(t, "queue", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "queue", func(t *testing.T, _ past.Format, urls []string) {
 		locker := dial(t, urls, scene.LockConfig("current"))
 		checkHeld(t, "a reader", locker.TryAcquireShared, scene.Read)
 		expireKeys(t, urls, scene.Read+":queue:*")
@@ -176,7 +176,7 @@ func (w storedWaiter) checkNotified(t *testing.T) {
 // The new waiter's clock is 50 years behind, so only the stored queue puts it second.
 // It keeps the lock, so the stored waiter is notified before that or never.
 func TestStoredWaiterStaysFirst(t *testing.T) {
-	forEachStored(t, "queue", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "queue", func(t *testing.T, _ past.Format, urls []string) {
 		first := subscribeAsWaiter(t, urls)
 		late := clock.NewSkewed(1)
 		late.Step(-50 * 365 * 24 * time.Hour)
@@ -212,10 +212,10 @@ func TestStoredWaiterStaysFirst(t *testing.T) {
 
 // A release looks at the queue only if the stored flag key says that there are waiters.
 func TestReleaseNotifiesStoredWaiter(t *testing.T) {
-	forEachStored(t, "queue", func(t *testing.T, release past.Release, urls []string) {
+	forEachStored(t, "queue", func(t *testing.T, format past.Format, urls []string) {
 		first := subscribeAsWaiter(t, urls)
 		var leases map[string]scene.Lease
-		if err := json.Unmarshal([]byte(readFile(t, storedFile(release, "queue.json"))), &leases); err != nil {
+		if err := json.Unmarshal([]byte(readFile(t, storedFile(format, "queue.json"))), &leases); err != nil {
 			t.Fatal(err)
 		}
 		lease, err := dial(t, urls, scene.LockConfig("current")).TakeOver(t.Context(), scene.Queued, leases[scene.Queued].HandOver)
@@ -230,7 +230,7 @@ func TestReleaseNotifiesStoredWaiter(t *testing.T) {
 }
 
 func TestStoredReservationLastsAsLongAsItsWaiter(t *testing.T) {
-	forEachStored(t, "reservation", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "reservation", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		fair := dial(t, urls, cfg)
 		cfg.Fair = false
@@ -246,7 +246,7 @@ func TestStoredReservationLastsAsLongAsItsWaiter(t *testing.T) {
 }
 
 func TestStoredSlotsCount(t *testing.T) {
-	forEachStored(t, "slots", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "slots", func(t *testing.T, _ past.Format, urls []string) {
 		locker := dial(t, urls, scene.LockConfig("current"))
 		if _, err := locker.TryAcquireSlot(t.Context(), scene.Semaphore, scene.Slots); err != nil {
 			t.Fatalf("acquiring the last slot: %v", err)
@@ -258,7 +258,7 @@ func TestStoredSlotsCount(t *testing.T) {
 }
 
 func TestOnceSkipsStoredHold(t *testing.T) {
-	forEachStored(t, "hold", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "hold", func(t *testing.T, _ past.Format, urls []string) {
 		locker, runs := dial(t, urls, scene.LockConfig("current")), 0
 		once := func() error {
 			return jobs.Once(t.Context(), locker, scene.Job, scene.TTL, func(context.Context, *redlock.Lease) error {
@@ -278,7 +278,7 @@ func TestOnceSkipsStoredHold(t *testing.T) {
 
 // A record's age follows from its TTL.
 func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
-	forEachStored(t, "job", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "job", func(t *testing.T, _ past.Format, urls []string) {
 		locker := dial(t, urls, scene.LockConfig("current"))
 		ran := errors.New("the job ran") // a success would replace the stored one
 		job := func(context.Context, *redlock.Lease) error { return ran }
@@ -311,14 +311,14 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 }
 
 func TestStoredKeysWithBracesKeepCountersAndQueues(t *testing.T) {
-	forEachStored(t, "braces", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "braces", func(t *testing.T, _ past.Format, urls []string) {
 		checkBracedKeys(t, urls, urls, scene.LockConfig("current"))
 	})
 }
 
 func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
 	clitest.RequireStrict(t)
-	forEachStored(t, "shards", func(t *testing.T, _ past.Release, urls []string) {
+	forEachStored(t, "shards", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		cfg.Strict = true
 		// A shard trusts only a marker of its own server process.

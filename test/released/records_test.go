@@ -17,7 +17,7 @@ import (
 // checkRecords checks that the current library can use the records that release
 // wrote to store for scene.Leave and scene.Requests. The recorded HTTP
 // responses have the body "then".
-func checkRecords(t *testing.T, release past.Release, store idempotency.Store) {
+func checkRecords(t *testing.T, format past.Format, store idempotency.Store) {
 	t.Helper()
 	shop, err := scene.Shop(store, "now")
 	if err != nil {
@@ -31,7 +31,7 @@ func checkRecords(t *testing.T, release past.Release, store idempotency.Store) {
 			t.Errorf("%s: retry got %d %q, want the stored response", r.Name, a.Code, a.Body)
 		}
 	}
-	if release.Format >= 2 {
+	if format.Version >= 2 {
 		for _, r := range scene.Reencoded {
 			if a := r.Send(shop, r.Body); a.Code != 201 || a.Body.String() != "then" {
 				t.Errorf("%s: re-encoded retry got %d %q, want the stored response", r.Name, a.Code, a.Body)

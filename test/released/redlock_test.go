@@ -60,7 +60,7 @@ const (
 )
 
 func testExecStatuses(t *testing.T, r executable) {
-	urls := restoreKind(t, past.Latest(), "hold", restoreNodes(t, past.Latest()))
+	urls := restoreKind(t, past.NewestFormat(), "hold", restoreNodes(t, past.NewestFormat()))
 	r = r.on(urls...)
 	r.check(t, 0, "exec -durable -wait 1m free -- true")
 	r.check(t, 0, "exec free -durable -wait 1m -- true") // flags may follow the key
@@ -183,7 +183,7 @@ func testAdminPrefix(t *testing.T, r executable) {
 }
 
 func testAdminStatuses(t *testing.T, r executable) {
-	urls := restoreKind(t, past.Latest(), "node", startNodes(t, 3, durable...))
+	urls := restoreKind(t, past.NewestFormat(), "node", startNodes(t, 3, durable...))
 	all := r.on(urls...)
 	majority := r.on(urls[0], urls[1], absentNode(t))
 	minority := r.on(urls[0], absentNode(t), absentNode(t))
@@ -202,7 +202,7 @@ func testAdminStatuses(t *testing.T, r executable) {
 	majority.check(t, 3, "init -max-ttl 1h")
 	all.check(t, 0, "init -max-ttl 1h")
 	// Without -durable, the markers of other server processes are outdated.
-	restoreKind(t, past.Latest(), "marker", urls)
+	restoreKind(t, past.NewestFormat(), "marker", urls)
 	all.check(t, 1, "init -prefix "+scene.Prefix)
 	all.check(t, 0, "init -durable -prefix "+scene.Prefix)
 
@@ -255,7 +255,7 @@ func testRedlockFields(t *testing.T, r executable) {
 		t.Helper()
 		checkFields(t, r.on(nodes...).command(guarded(t), line, "-json", "-"), "redlock", name, *redlockRecord)
 	}
-	restore := func(kind string) []string { return restoreKind(t, past.Latest(), kind, urls) }
+	restore := func(kind string) []string { return restoreKind(t, past.NewestFormat(), kind, urls) }
 
 	check("init", "init -max-ttl 1h -fenced -durable -prefix p:", urls...)
 	check("doctor", doctor+"p:", urls...)
@@ -275,6 +275,6 @@ func testRedlockFields(t *testing.T, r executable) {
 	check("locks-similar", "locks -match 42", urls...)
 	check("locks-queue", "locks -prefix "+scene.Prefix, restore("queue")...)
 	check("locks-reserved", "locks -prefix "+scene.Prefix, restore("reservation")...)
-	check("locks-job", "locks -prefix "+scene.Prefix, restoreKind(t, past.Latest(), "job", startNodes(t, 3))...)
+	check("locks-job", "locks -prefix "+scene.Prefix, restoreKind(t, past.NewestFormat(), "job", startNodes(t, 3))...)
 	check("doctor-shards", doctor+"p:", scene.ShardURL(startCluster(t)))
 }
