@@ -31,7 +31,7 @@ func TestBenchTakesReleasedFlags(t *testing.T) {
 		t.Skip("slow")
 	}
 	program := build(t, benchDir)
-	for _, line := range releasedLines(t, "bench", "flags.txt") {
+	for _, line := range readLines(t, "bench/flags.txt") {
 		args := strings.Fields(line)
 		if strings.HasPrefix(args[len(args)-1], "-") || len(args) > 2 {
 			args = append(args, "-h")
@@ -126,8 +126,7 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 }
 
 // checkFields runs cmd and checks that its output has the JSON fields listed in
-// testdata/program/*/name.json.txt. If record is set, it adds them to the list in
-// testdata/program/fields instead.
+// testdata/program/fields/name.json.txt. If record is set, it adds them to that list instead.
 func checkFields(t *testing.T, cmd *exec.Cmd, program, name string, record bool) {
 	t.Helper()
 	var stderr bytes.Buffer
@@ -140,13 +139,13 @@ func checkFields(t *testing.T, cmd *exec.Cmd, program, name string, record bool)
 	}
 	fields := map[string]bool{}
 	collectFields(fields, "", all)
-	file := name + ".json.txt"
+	file := filepath.Join(program, "fields", name+".json.txt")
 	if record {
 		maps.DeleteFunc(fields, func(field string, _ bool) bool { return optionalField.MatchString(field) })
-		addLines(t, filepath.Join("testdata", program, "fields", file), slices.Collect(maps.Keys(fields)))
+		addLines(t, filepath.Join("testdata", file), slices.Collect(maps.Keys(fields)))
 		return
 	}
-	for _, field := range releasedLines(t, program, file) {
+	for _, field := range readLines(t, file) {
 		if !fields[field] && !unreliableField.MatchString(field) {
 			t.Errorf("%s %q: missing field %s", program, cmd.Args[1:], field)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// checkRecords checks that the current library can use the records that release
+// checkRecords checks that the current library can use the records that format
 // wrote to store for scene.Leave and scene.Requests. The recorded HTTP
 // responses have the body "then".
 func checkRecords(t *testing.T, format past.Format, store idempotency.Store) {

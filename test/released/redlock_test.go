@@ -31,7 +31,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 	}
 	r := newExecutable(t, program)
 	t.Run("flags", func(t *testing.T) {
-		for _, line := range releasedLines(t, "redlock", "flags.txt") {
+		for _, line := range readLines(t, "redlock/flags.txt") {
 			r.check(t, 0, line)
 		}
 		// The final -h of a line must not hide an unknown flag.
