@@ -5,9 +5,6 @@ package docs
 
 import (
 	"fmt"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,7 +40,7 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 // read returns the text of a file, given its path from the repository's root.
 func read(t *testing.T, name string) string {
 	t.Helper()
-	return strings.Join(lines(t, "../"+name), "\n")
+	return readFile(t, "../"+name)
 }
 
 // findFunc returns the declaration of the named function in text, or "" if there is none.
@@ -183,44 +180,42 @@ func problems(t *testing.T, name string) (found []string) {
 	report := func(line int, format string, args ...any) {
 		found = append(found, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
 	}
-	block, text, begin := "", "", 0
+	for _, s := range snippets(t, name) {
+		if why := s.check(t, "vet"); why != "" {
+			report(s.line, "snippet: %s", why)
+		}
+	}
+	inBlock := false
 	for i, line := range lines(t, name) {
-		mark := strings.TrimSpace(line)
-		isMark := strings.HasPrefix(mark, "```")
-		switch {
-		case isMark && block == "":
-			block, text, begin = mark, "", i+2
-		case isMark:
-			if block == "```go" {
-				if why := compile(t, text, begin); why != "" {
-					report(begin, "snippet: %s", why)
-				}
+		if strings.HasPrefix(strings.TrimSpace(line), "```") {
+			inBlock = !inBlock
+		}
+		if inBlock {
+			continue
+		}
+		for _, match := range link.FindAllStringSubmatch(line, -1) {
+			if why := follow(t, name, match[1]); why != "" {
+				report(i+1, "link to %s: %s", match[1], why)
 			}
-			block = ""
-		case block != "":
-			text += line + "\n"
-		default:
-			for _, match := range link.FindAllStringSubmatch(line, -1) {
-				if why := follow(t, name, match[1]); why != "" {
-					report(i+1, "link to %s: %s", match[1], why)
-				}
-			}
-			for _, match := range cited.FindAllStringSubmatch(line, -1) {
-				if exec.Command("git", "-C", "..", "grep", "-q", "func "+match[1]+"(", "--", "*_test.go").Run() != nil {
-					report(i+1, "%s: no such test", match[1])
-				}
+		}
+		for _, match := range cited.FindAllStringSubmatch(line, -1) {
+			if exec.Command("git", "-C", "..", "grep", "-q", "func "+match[1]+"(", "--", "*_test.go").Run() != nil {
+				report(i+1, "%s: no such test", match[1])
 			}
 		}
 	}
 	return found
 }
 
-func lines(t *testing.T, name string) []string {
+func lines(t *testing.T, name string) []string { return strings.Split(readFile(t, name), "\n") }
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
 	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return strings.Split(string(text), "\n")
+	return string(text)
 }
 
 // follow returns the reason that a link is broken, or "". It skips external links.
@@ -269,64 +264,4 @@ func anchors(page []string) (names []string) {
 		}
 	}
 	return names
-}
-
-// packages lists the packages that snippets may use without an import.
-var packages = map[string]string{
-	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
-	"fnv": "hash/fnv", "sha256": "crypto/sha256", "strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
-	"miniredis":   "github.com/alicebob/miniredis/v2",
-	"gin":         "github.com/gin-gonic/gin",
-	"gocron":      "github.com/go-co-op/gocron/v2",
-	"redsync":     "github.com/go-redsync/redsync/v4",
-	"pgx":         "github.com/jackc/pgx/v5",
-	"sqlx":        "github.com/jmoiron/sqlx",
-	"redis":       "github.com/redis/go-redis/v9",
-	"gorm":        "gorm.io/gorm",
-	"shopdb":      "github.com/quorumlock/quorumlock/examples/databases/shopdb",
-	"fence":       "github.com/quorumlock/quorumlock/fence",
-	"httpguard":   "github.com/quorumlock/quorumlock/httpguard",
-	"tracelog":    "github.com/quorumlock/quorumlock/tracelog",
-	"idempotency": "github.com/quorumlock/quorumlock/idempotency",
-	"pgstore":     "github.com/quorumlock/quorumlock/idempotency/pgstore",
-	"redisstore":  "github.com/quorumlock/quorumlock/idempotency/redisstore",
-	"jobs":        "github.com/quorumlock/quorumlock/redlock/jobs",
-	"redlock":     "github.com/quorumlock/quorumlock/redlock",
-	"redlocktest": "github.com/quorumlock/quorumlock/redlocktest",
-	"telemetry":   "github.com/quorumlock/quorumlock/telemetry",
-}
-
-// compile vets a snippet and returns the errors, or "". A snippet without a package
-// clause is given one, along with its imports.
-func compile(t *testing.T, snippet string, begin int) string {
-	head := ""
-	if !strings.HasPrefix(snippet, "package ") {
-		file, err := parser.ParseFile(token.NewFileSet(), "", "package p\n"+snippet, 0)
-		if err != nil {
-			return err.Error()
-		}
-		imports := map[string]bool{}
-		for _, name := range file.Unresolved {
-			if path := packages[name.Name]; path != "" {
-				imports[fmt.Sprintf("import %q\n", path)] = true
-			} else if types.Universe.Lookup(name.Name) == nil {
-				return name.Name + " is undefined; if it is a package, add it to .ci/docs_test.go"
-			}
-		}
-		head = "package p\n"
-		for line := range imports {
-			head += line
-		}
-	}
-	// Report errors with the page's line numbers.
-	snippet = head + fmt.Sprintf("//line snippet:%d\n", begin) + snippet
-	file := filepath.Join(t.TempDir(), "snippet.go")
-	if err := os.WriteFile(file, []byte(snippet), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	// A file passed by name can import any package that the workspace provides.
-	if out, err := exec.Command("go", "vet", file).CombinedOutput(); err != nil {
-		return strings.TrimSpace(string(out))
-	}
-	return ""
 }
