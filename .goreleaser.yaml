@@ -65,7 +65,7 @@ release:
     owner: quorumlock
     name: quorumlock
   prerelease: auto
-  header: See the [upgrade steps](https://github.com/quorumlock/quorumlock/blob/{{ .Tag }}/docs/upgrading.md).
+  header: See the [upgrade steps](https://github.com/quorumlock/quorumlock/blob/{{ .Tag }}/CHANGELOG.md).
 
 changelog:
   disable: true
