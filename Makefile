@@ -31,7 +31,7 @@ help: ## List the targets
 test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
 	@go run ./test/runner -- $(ARGS)
 
-test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, drills, the browser, the large models and earlier releases
+test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, drills, the browser, the large models and compatibility
 	@go run ./test/runner -all -- $(ARGS)
 
 stress: ## Repeat the quick tests that were added or edited, beside busy loops: make stress BASE=…
@@ -54,7 +54,7 @@ mutants: ## Check that the tests detect known bugs: all, or with BASE=… those 
 tidy: ## Tidy every module
 	@sh .ci/tidy
 
-lint: imports ## Run gofmt, vet and staticcheck; check imports, seeding and the documentation's links and snippets
+lint: imports ## Run gofmt, vet and staticcheck; check imports, seeding, the documentation and the latest release's programs
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt would change:" $$files; exit 1; fi
 	@sh .ci/seeds
 	go vet work

@@ -1,6 +1,6 @@
 // Package docs checks that the documentation's links resolve, that the code it
-// names exists, and that its Go snippets compile. It also tests the import rules. Run it
-// with go test ./.ci, because ./... skips directories that begin with a dot.
+// names exists, and that its Go snippets compile, as do those of the latest release. It also tests
+// the import rules. Run it with go test ./.ci, because ./... skips directories that begin with a dot.
 package docs
 
 import (

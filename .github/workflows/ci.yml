@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0 # the compatibility tests build earlier commits
+          fetch-depth: 0 # the compatibility tests check out the latest release
           persist-credentials: false
 
       # The stages need Debian, and a dockerd that publishes ports on their own loopback

@@ -1,0 +1,7 @@
+package quorum
+
+import "fmt"
+
+func Example() {
+	fmt.Println(Majority(3), InPackage())
+}
