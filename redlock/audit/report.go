@@ -1,9 +1,8 @@
-// Package audit diagnoses problems with a Locker's Redis nodes and suggests fixes.
+// Package audit defines the report that redlock.Locker.Audit returns.
 //
-// Most programs obtain a [Report] from redlock.Locker.Audit, which queries the nodes and calls
-// [Judge]. Judge is a pure function of the facts that the nodes reported and the state that the
-// Locker observed. It opens no connections and acquires no locks, so a report without findings does
-// not guarantee that an acquire will succeed.
+// A [Report] rests on the facts that the nodes reported and the state that the Locker observed. An
+// audit acquires no locks, so a report without findings does not guarantee that an acquire will
+// succeed.
 package audit
 
 import (

@@ -1,18 +1,44 @@
 package preflight
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/redlock/audit"
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock"
 	locknode "github.com/quorumlock/quorumlock/redlock/node"
 )
 
+// A reportingNode is a node, and its own connection, that supports only audits.
+type reportingNode struct {
+	locknode.MarkerConn
+	facts locknode.Facts
+}
+
+func (reportingNode) String() string { return "n1" }
+func (reportingNode) Close() error   { return nil }
+
+func (n reportingNode) Connect(context.Context, time.Duration) (locknode.Conn, error) { return n, nil }
+
+func (n reportingNode) Peer() locknode.Peer {
+	f := n.facts
+	return locknode.Peer{RunID: f.RunID, ClusterNodes: f.ClusterNodes, Slot: f.Slot, Volatile: f.Persistence.AppendOnly == "no"}
+}
+
+func (n reportingNode) Facts(context.Context, string, clock.Clock) (*locknode.Facts, error) {
+	return &n.facts, nil
+}
+
+func (reportingNode) SwapMarker(context.Context, string, string, locknode.Marker) (locknode.Marker, error) {
+	return locknode.Marker{}, nil
+}
+
 // auditFaultyServers returns the audit's findings about various servers, one on each line.
-func auditFaultyServers() string {
+func auditFaultyServers(t *testing.T) string {
 	var text strings.Builder
 	for _, f := range []locknode.Facts{
 		{},
@@ -26,10 +52,12 @@ func auditFaultyServers() string {
 		{RunID: "a", Replicas: 2, NeedsReplicas: true, IsolationS: 12},
 	} {
 		for _, on := range []bool{false, true} {
-			r := audit.Rules{NodeTimeout: time.Second, TTL: 10 * time.Second}
-			r.MaxTTL = r.TTL
-			r.Strict, r.Durable, r.Anonymous = on, on, on
-			for _, finding := range audit.Judge([]audit.Answer{{Node: "n1", Facts: &f}}, r).Findings {
+			cfg := redlock.Config{NodeTimeout: time.Second, TTL: 10 * time.Second, MaxTTL: 10 * time.Second, Strict: on, DurableNodes: on, AllowUnidentified: on}
+			report, err := redlock.Audit(t.Context(), []redlock.Node{reportingNode{facts: f}}, cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, finding := range report.Findings {
 				fmt.Fprintln(&text, finding.Text)
 			}
 		}
@@ -38,7 +66,7 @@ func auditFaultyServers() string {
 }
 
 func TestEveryEditChangesTheAuditsText(t *testing.T) {
-	text := auditFaultyServers()
+	text := auditFaultyServers(t)
 	for _, edits := range [][]string{flagEdits, compareEdits} {
 		edited := strings.NewReplacer(edits...).Replace(text)
 		for i := 0; i < len(edits); i += 2 {
@@ -52,7 +80,7 @@ func TestEveryEditChangesTheAuditsText(t *testing.T) {
 }
 
 func TestRewordRemovesAdviceThatNoFlagCanFollow(t *testing.T) {
-	found := auditFaultyServers()
+	found := auditFaultyServers(t)
 	reworded := Plan{}.reword(found).Error()
 	for _, advice := range []string{"Config.MaxTTL", "at most 0s", "set Config.", "FromShards", "FromClient", "unset "} {
 		if !strings.Contains(found, advice) || strings.Contains(reworded, advice) {

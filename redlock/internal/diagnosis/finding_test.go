@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -21,7 +22,7 @@ func TestJudgeReportsNodeCount(t *testing.T) {
 		5: nil,
 		6: {"note : 6 nodes tolerate no more failures than 5:"},
 	} {
-		got := Judge(goodNodes(n), defaultRules)
+		got := judgeFacts(goodNodes(n), defaultRules)
 		wantFindings(t, got, want)
 		if got.Voters != n || got.Quorum != n/2+1 || !got.QuorumMayVote {
 			t.Errorf("%d nodes: %+v", n, got)
@@ -44,8 +45,8 @@ func TestJudgeSuggestsDurableNodes(t *testing.T) {
 	} {
 		a, r := goodNodes(3), defaultRules
 		test.change(a, &r)
-		report := Judge(a, r)
-		got := slices.ContainsFunc(report.Findings, func(f Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == durableNote })
+		report := judgeFacts(a, r)
+		got := slices.ContainsFunc(report.Findings, func(f audit.Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == durableNote })
 		if got != test.want {
 			t.Errorf("%+v", report.Findings)
 		}
@@ -81,12 +82,12 @@ func TestReportSurvivesJSON(t *testing.T) {
 	a[1].Facts.UptimeS = 3
 	a[1].Facts.Refused = []string{"client|kill"}
 	a[2].Facts, a[2].Err = nil, errors.New("gone")
-	report := Judge(a, defaultRules)
+	report := judgeFacts(a, defaultRules)
 	text, err := json.Marshal(report)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var back Report
+	var back audit.Report
 	if err := json.Unmarshal(text, &back); err != nil {
 		t.Fatal(err)
 	}
@@ -100,18 +101,7 @@ func TestReportSurvivesJSON(t *testing.T) {
 	}
 	durable := defaultRules
 	durable.Durable = true
-	if text, _ := json.Marshal(Judge(goodNodes(3), durable)); !strings.Contains(string(text), `"findings":[]`) {
+	if text, _ := json.Marshal(judgeFacts(goodNodes(3), durable)); !strings.Contains(string(text), `"findings":[]`) {
 		t.Errorf("got %s, want an empty findings array", text)
-	}
-}
-
-func TestFindingString(t *testing.T) {
-	for want, f := range map[string]Finding{
-		"problem: n2 is a replica":     {Problem, "n2", "is a replica"},
-		"note: there is only one node": {Severity: Note, Text: "there is only one node"},
-	} {
-		if f.String() != want {
-			t.Errorf("got %q, want %q", f, want)
-		}
 	}
 }

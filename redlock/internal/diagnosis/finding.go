@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -19,18 +20,18 @@ import (
 const maxClockOffset = 500 * time.Millisecond
 
 // An addFunc adds a finding, whose text is formatted as by [fmt.Sprintf].
-type addFunc func(s Severity, format string, args ...any)
+type addFunc func(s audit.Severity, format string, args ...any)
 
 // checkNode adds the findings for a reachable node, except those that prevent it
 // from voting.
-func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
+func (r Rules) checkNode(a Answer, n audit.NodeReport, add addFunc) {
 	f := n.Facts
 	major, _, _ := strings.Cut(f.RedisVersion, ".")
 	// Without a run_id, the server is not Redis, and its version is only a claim.
 	if v, err := strconv.Atoi(major); err == nil && v < 6 && f.RunID != "" && f.Server == "redis" {
-		severity := Problem
+		severity := audit.Problem
 		if r.BestEffort { // the checks below show whether locking works
-			severity = Note
+			severity = audit.Note
 		}
 		add(severity, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)"+rediserr.SeeMoving,
 			f.Server, f.Version)
@@ -49,14 +50,14 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 	}
 	// Without fencing, memory use is bounded by the locks that are held.
 	if r.Fenced && f.MaxMemory == 0 && f.MaxMemoryPolicy != "" && !slices.Contains(f.Unreported, "maxmemory") {
-		add(Note, "has no memory limit, and each fenced key leaves a counter for Config.FenceTTL: "+
+		add(audit.Note, "has no memory limit, and each fenced key leaves a counter for Config.FenceTTL: "+
 			"if you lock many distinct keys, set maxmemory to half of the memory available to the server, with maxmemory-policy noeviction")
 	}
 	if n.Votes || n.QuarantinedS > 0 { // persistence is irrelevant on nodes that will not vote
 		r.checkPersistence(a, add)
 	}
 	if rtt := fromMillis(f.RoundTripMS); rtt > r.NodeTimeout/2 && rtt <= r.NodeTimeout {
-		add(Warning, "has a round-trip time of at least %v, more than half of Config.NodeTimeout (%v), so many requests will time out: %s",
+		add(audit.Warning, "has a round-trip time of at least %v, more than half of Config.NodeTimeout (%v), so many requests will time out: %s",
 			rtt, r.NodeTimeout, latencyFix)
 	}
 	if c := n.ClockOffset; c != nil {
@@ -86,10 +87,10 @@ func (r Rules) neededToVote(command string) bool {
 func (r Rules) checkPermissions(a Answer, add addFunc) {
 	f := a.Facts
 	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
-		add(Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
+		add(audit.Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
 	}
 	if f.RefusedKey != "" && !r.Prefixed {
-		add(Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
+		add(audit.Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
 	}
 	for _, o := range []struct{ command, consequence string }{
 		{"client|id", "dropped connections cause extra cleanup traffic"},
@@ -97,12 +98,12 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 		{"cluster|nodes", "the audit cannot see a disconnected replica, whose takeover could give a lock two holders"},
 		{"time", "its clock cannot be checked"},
 	} {
-		severity := Note
+		severity := audit.Note
 		switch {
 		case !slices.Contains(f.Refused, o.command), o.command == "time" && r.Fenced:
 			continue
-		case o.command == "time" && r.Strict && a.Peer != nil && a.Peer.Time.IsZero():
-			severity, o.consequence = Warning, "Config.Strict misses a jump of its clock before a client's first contact"
+		case o.command == "time" && r.Strict && a.Peer.Time.IsZero():
+			severity, o.consequence = audit.Warning, "Config.Strict misses a jump of its clock before a client's first contact"
 		}
 		add(severity, "does not allow this user to run %s, so %s: %s", o.command, o.consequence, a.permissionFix(o.command))
 	}
@@ -111,7 +112,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 // checkClusterSize warns if a voter hides its cluster's size, and so may serve only some keys.
 func (r Rules) checkClusterSize(a Answer, add addFunc) {
 	if p := a.peer(); p.ClusterNodes < 0 && (r.Anonymous || r.BestEffort) && !r.Strict && !r.OneSlot && p.Slot == 0 && p.RunID != "" && !p.Proxied {
-		add(Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))
+		add(audit.Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))
 	}
 }
 
@@ -139,33 +140,33 @@ func (r Rules) checkPersistence(a Answer, add addFunc) {
 	case r.BestEffort:
 		noteAcceptedRisks(a, add)
 	case r.Durable && durable == "no" && !a.isConfigurable():
-		add(Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: unset DurableNodes", why)
+		add(audit.Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: unset DurableNodes", why)
 	case r.Durable && durable == "no":
-		add(Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: set appendonly yes, appendfsync always and "+
+		add(audit.Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: set appendonly yes, appendfsync always and "+
 			"no-appendfsync-on-rewrite no, then run CONFIG REWRITE; or unset DurableNodes", why)
 	case r.Durable && durable == "unknown":
-		add(Warning, "may lose locks on restart (%s), but Config.DurableNodes is set: "+
+		add(audit.Warning, "may lose locks on restart (%s), but Config.DurableNodes is set: "+
 			"unset DurableNodes or, if you run the server, let this user run CONFIG GET (+config|get) and audit again", why)
 	case !r.Durable && durable == "no":
-		add(Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: locking pauses unless other nodes form a quorum", why, r.Quarantine())
+		add(audit.Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: locking pauses unless other nodes form a quorum", why, r.Quarantine())
 	}
 	for _, step := range []struct{ what, status string }{
 		{"snapshot", p.LastSave}, {"write to its append-only file", p.LastAppend}, {"rewrite of its append-only file", p.LastRewrite},
 	} {
 		if step.status == "err" {
-			add(Warning, "could not finish its last %s: check its log and disk space", step.what)
+			add(audit.Warning, "could not finish its last %s: check its log and disk space", step.what)
 		}
 	}
 }
 
 // checkNodeSet adds the findings about the node set as a whole and about the local clock.
-func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
-	add := func(s Severity, format string, args ...any) {
-		report.Findings = append(report.Findings, Finding{Severity: s, Text: fmt.Sprintf(format, args...)})
+func (r Rules) checkNodeSet(report *audit.Report, clock node.ClockFacts) {
+	add := func(s audit.Severity, format string, args ...any) {
+		report.Findings = append(report.Findings, audit.Finding{Severity: s, Text: fmt.Sprintf(format, args...)})
 	}
 	n := len(report.Nodes)
 	if !report.QuorumMayVote {
-		add(Problem, "%d of %d nodes may vote and %d are needed: no lock can be acquired", report.Voters, n, report.Quorum)
+		add(audit.Problem, "%d of %d nodes may vote and %d are needed: no lock can be acquired", report.Voters, n, report.Quorum)
 	}
 	r.checkShards(report.Nodes, add)
 	switch {
@@ -174,19 +175,19 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 		if report.Nodes[0].Facts.ClusterShards >= len(keyname.Shards) {
 			fix += ", as do three shards of this cluster (FromShards, or shards=3 in the URL); all clients must switch together"
 		}
-		add(Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix+rediserr.SeeMoving)
+		add(audit.Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix+rediserr.SeeMoving)
 	case n == 1:
-		add(Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two"+rediserr.SeeMoving)
+		add(audit.Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two"+rediserr.SeeMoving)
 	case n == 2:
-		add(Note, "with two nodes, both are needed: add a third to tolerate one failure")
+		add(audit.Note, "with two nodes, both are needed: add a third to tolerate one failure")
 	case n%2 == 0:
-		add(Note, "%d nodes tolerate no more failures than %d: remove or add a node", n, n-1)
+		add(audit.Note, "%d nodes tolerate no more failures than %d: remove or add a node", n, n-1)
 	}
 	if off := certainOffset(clock); off > maxClockOffset && n > 1 {
 		add(r.riskSeverity(), "this machine's clock is %s the nodes' clocks: %s", describeOffset(clock), r.clockConsequence())
 	}
-	if !r.Durable && !r.BestEffort && !slices.ContainsFunc(report.Nodes, func(n NodeReport) bool { return n.Durable != "yes" || n.Facts.Discovery != "" }) {
-		add(Note, "all nodes keep their keys across restarts, provided that their settings are saved (CONFIG REWRITE): "+
+	if !r.Durable && !r.BestEffort && !slices.ContainsFunc(report.Nodes, func(n audit.NodeReport) bool { return n.Durable != "yes" || n.Facts.Discovery != "" }) {
+		add(audit.Note, "all nodes keep their keys across restarts, provided that their settings are saved (CONFIG REWRITE): "+
 			"set Config.DurableNodes on all clients to skip the quarantine after a restart")
 	}
 }

@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"fmt"
@@ -40,7 +40,7 @@ func TestJudgeWithBestEffort(t *testing.T) {
 			r.BestEffort, r.KeyPrefix = true, "lock:"
 			test.change(&a[1])
 			var got []string
-			for _, f := range Judge(a, r).Findings {
+			for _, f := range judgeFacts(a, r).Findings {
 				if f.Node == "n2" || f.Node == "" {
 					got = append(got, fmt.Sprintf("%s: %s", f.Severity, f.Text))
 				}
@@ -63,7 +63,7 @@ func TestDemandsForStrictOrAllowUnidentifiedNameBestEffort(t *testing.T) {
 	} {
 		a, r := goodNodes(1), defaultRules
 		change(a[0].Facts, &r)
-		if f := Judge(a, r).Findings[0]; !strings.Contains(f.Text, "if a rare second holder does no harm, set Config.BestEffort") {
+		if f := judgeFacts(a, r).Findings[0]; !strings.Contains(f.Text, "if a rare second holder does no harm, set Config.BestEffort") {
 			t.Errorf("%s: got %q, want the alternative and its cost", name, f)
 		}
 	}

@@ -1,8 +1,9 @@
-package audit
+package diagnosis
 
 import (
 	"errors"
 
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -60,7 +61,7 @@ func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 // not a warning, because the marker outlives that client and its settings.
 func (r Rules) checkMaxTTL(a Answer, add addFunc) {
 	if other := r.OtherMaxTTL(a.Marker); other > r.MaxTTL {
-		add(Note, "has a marker from a client with a longer MaxTTL (about %v, not %v) or a larger Drift; "+
+		add(audit.Note, "has a marker from a client with a longer MaxTTL (about %v, not %v) or a larger Drift; "+
 			"if clients still differ, two could hold the same lock after a restart: %s", other, r.MaxTTL, protocol.MaxTTLFix)
 	}
 }

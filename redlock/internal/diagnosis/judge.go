@@ -1,4 +1,6 @@
-package audit
+// Package diagnosis finds the problems of a Locker's nodes and suggests fixes, for redlock.Audit.
+// It performs no I/O. Start with [Judge], in judge.go.
+package diagnosis
 
 import (
 	"cmp"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -23,8 +26,8 @@ type Answer struct {
 	// Err is the reason why Facts is nil.
 	Err error
 	// Peer is the server as the audit's connection identified it. Judge decides from it whether the
-	// node may vote, as a Locker does. If Peer is nil, it is derived from Facts.
-	Peer      *node.Peer
+	// node may vote, as a Locker does. It is zero if the audit could not connect.
+	Peer      node.Peer
 	Connected clock.Instant // when the audit connected and read Peer; used to compare clocks
 
 	// Met reports whether the Locker's first attempt to connect to the node has ended, successfully
@@ -68,8 +71,8 @@ type Rules struct {
 
 // Judge checks the answers, one per node, against r. It returns a report of
 // which nodes may vote and of any problems found. It performs no I/O.
-func Judge(answers []Answer, r Rules) *Report {
-	report := &Report{Quorum: quorum.Majority(len(answers)), Findings: []Finding{}}
+func Judge(answers []Answer, r Rules) *audit.Report {
+	report := &audit.Report{Quorum: quorum.Majority(len(answers)), Findings: []audit.Finding{}}
 	clocks := []node.ClockFacts{{}} // index 0 is the local clock
 	for _, a := range answers {
 		if a.Facts != nil && a.Facts.Clock != nil {
@@ -79,14 +82,14 @@ func Judge(answers []Answer, r Rules) *Report {
 	nth := 0
 	admitErrs := r.admitAll(answers)
 	for i, a := range answers {
-		n := NodeReport{Node: a.Node, Votes: true, Facts: a.Facts}
-		add := func(s Severity, format string, args ...any) {
-			report.Findings = append(report.Findings, Finding{s, a.Node, fmt.Sprintf(format, args...)})
+		n := audit.NodeReport{Node: a.Node, Votes: true, Facts: a.Facts}
+		add := func(s audit.Severity, format string, args ...any) {
+			report.Findings = append(report.Findings, audit.Finding{Severity: s, Node: a.Node, Text: fmt.Sprintf(format, args...)})
 		}
 		if b := r.findExclusion(a, admitErrs[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
 			n.QuarantineCause, n.NeedsMarker = b.cause, b.needsMarker
-			add(Problem, "%s", b.text())
+			add(audit.Problem, "%s", b.text())
 		}
 		if f := a.Facts; f != nil {
 			if protocol.IsDistinctive(f.RunID) {
@@ -109,8 +112,8 @@ func Judge(answers []Answer, r Rules) *Report {
 	}
 	report.QuorumMayVote = report.Voters >= report.Quorum
 	r.checkNodeSet(report, offsetFromMedian(clocks, 0))
-	slices.SortStableFunc(report.Findings, func(a, b Finding) int {
-		order := []Severity{Problem, Warning, Note}
+	slices.SortStableFunc(report.Findings, func(a, b audit.Finding) int {
+		order := []audit.Severity{audit.Problem, audit.Warning, audit.Note}
 		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)
 	})
 	return report

@@ -1,10 +1,11 @@
-package audit
+package diagnosis
 
 import (
 	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/audit"
 )
 
 // checkFair adds one warning for all permissions that Config.Fair lacks on a node.
@@ -46,7 +47,7 @@ func (r Rules) checkFair(a Answer, add addFunc) {
 		fixes = append(fixes, a.restoreFix(renamed...))
 	}
 	if fixes != nil {
-		add(Warning, "lacks permissions for Config.Fair; order holds, but %s: %s", strings.Join(costs, " and "), strings.Join(fixes, "; "))
+		add(audit.Warning, "lacks permissions for Config.Fair; order holds, but %s: %s", strings.Join(costs, " and "), strings.Join(fixes, "; "))
 	}
 }
 

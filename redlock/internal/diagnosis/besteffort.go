@@ -1,20 +1,21 @@
-package audit
+package diagnosis
 
 import (
 	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 // riskSeverity returns the severity of a finding that a lock could get two holders: Note with
 // Config.BestEffort, which accepts that risk, and Warning otherwise.
-func (r Rules) riskSeverity() Severity {
+func (r Rules) riskSeverity() audit.Severity {
 	if r.BestEffort {
-		return Note
+		return audit.Note
 	}
-	return Warning
+	return audit.Warning
 }
 
 // noteAcceptedRisks adds a note that lists the events on a node that can give a lock two
@@ -43,7 +44,7 @@ func noteAcceptedRisks(a Answer, add addFunc) {
 	if last := len(events) - 1; last > 0 {
 		events = []string{strings.Join(events[:last], ", "), events[last]}
 	}
-	add(Note, "can give a lock two holders through %s, which Config.BestEffort accepts", strings.Join(events, " or "))
+	add(audit.Note, "can give a lock two holders through %s, which Config.BestEffort accepts", strings.Join(events, " or "))
 }
 
 // checkStrictNeighbors adds a warning if Config.Strict is, or once was, in use under the
@@ -58,6 +59,6 @@ func (r Rules) checkStrictNeighbors(a Answer, add addFunc) {
 			key = shard.AddTag(r.KeyPrefix, key)
 		}
 	}
-	add(Warning, "has a marker of Config.Strict under this prefix, and one client with Config.BestEffort voids exclusion for the keys that it "+
+	add(audit.Warning, "has a marker of Config.Strict under this prefix, and one client with Config.BestEffort voids exclusion for the keys that it "+
 		"shares with Strict clients: use Strict too, or another prefix for other keys; if no Strict client remains, delete the key %q", key)
 }

@@ -1,17 +1,18 @@
-package audit
+package diagnosis
 
 import (
 	"fmt"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // checkShards adds the findings about the nodes that are shards of a cluster.
-func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
-	shards := slices.DeleteFunc(slices.Clone(nodes), func(n NodeReport) bool { return n.Facts == nil || n.Facts.Slot == 0 })
+func (r Rules) checkShards(nodes []audit.NodeReport, add addFunc) {
+	shards := slices.DeleteFunc(slices.Clone(nodes), func(n audit.NodeReport) bool { return n.Facts == nil || n.Facts.Slot == 0 })
 	for _, n := range shards {
 		if size := n.Facts.ClusterShards; size > 0 && size < len(keyname.Shards) {
 			add(r.riskSeverity(), "the cluster has only %d of the 3 shards that FromShards needs to lock through a failover: "+
@@ -22,7 +23,7 @@ func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
 	r.checkSharedMasters(shards, add)
 	checkCoverage(shards, add)
 	if r.Strict && len(shards) > 0 && len(nodes) == len(keyname.Shards) {
-		add(Note, "if two of the three masters fail over within %v, as in an upgrade that a provider or operator paces, "+
+		add(audit.Note, "if two of the three masters fail over within %v, as in an upgrade that a provider or operator paces, "+
 			"all leases end and none is granted for up to that long: schedule upgrades for a time when that is harmless, or %s", r.Quarantine(), shardFix)
 	}
 }
@@ -33,7 +34,7 @@ const shardFix = "use one slot of the cluster and two small servers as the three
 
 // checkSharedMasters adds a finding for each node from redlock.FromShards that shares its master
 // with another, so that one failover affects both. The finding advises moving its hash slot.
-func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
+func (r Rules) checkSharedMasters(shards []audit.NodeReport, add addFunc) {
 	// Visit voting nodes first, so that their hash slots stay: a move starts a quarantine.
 	staying := map[string]int{} // hash slot by master
 	for _, votes := range []bool{true, false} {
@@ -65,18 +66,18 @@ func (r Rules) describeSharing(f *node.Facts) string {
 }
 
 // checkCoverage adds a finding if cluster-require-full-coverage may stop all shards when one fails.
-func checkCoverage(shards []NodeReport, add addFunc) {
+func checkCoverage(shards []audit.NodeReport, add addFunc) {
 	const fix = "set cluster-require-full-coverage no on all members. Your application's keys on the other shards " +
 		"then stay readable and writable too, so it must tolerate errors for only some of its keys"
 	has := func(value string) bool {
-		return slices.ContainsFunc(shards, func(n NodeReport) bool { return n.Facts.FullCoverage == value })
+		return slices.ContainsFunc(shards, func(n audit.NodeReport) bool { return n.Facts.FullCoverage == value })
 	}
 	switch {
-	case has("yes") && slices.ContainsFunc(shards, func(n NodeReport) bool { return n.Facts.Replicas == 0 }):
-		add(Warning, "if a master without replicas fails, the whole cluster stops until it returns: add replicas, or %s", fix)
+	case has("yes") && slices.ContainsFunc(shards, func(n audit.NodeReport) bool { return n.Facts.Replicas == 0 }):
+		add(audit.Warning, "if a master without replicas fails, the whole cluster stops until it returns: add replicas, or %s", fix)
 	case has("yes"):
-		add(Note, "the whole cluster stops for about a second while it replaces any master: to keep locking, %s", fix)
+		add(audit.Note, "the whole cluster stops for about a second while it replaces any master: to keep locking, %s", fix)
 	case has(""):
-		add(Note, "the cluster does not report whether it stops while it replaces a master: unless you have done so, %s", fix)
+		add(audit.Note, "the cluster does not report whether it stops while it replaces a master: unless you have done so, %s", fix)
 	}
 }

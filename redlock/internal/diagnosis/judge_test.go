@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -30,6 +31,34 @@ func goodNodes(n int) (answers []Answer) {
 		}})
 	}
 	return answers
+}
+
+// judgeFacts calls Judge after giving each answer the Peer that its facts imply.
+func judgeFacts(answers []Answer, r Rules) *audit.Report {
+	for i, a := range answers {
+		if a.Facts != nil {
+			answers[i].Peer, answers[i].Connected = peerOf(a.Facts), judgedAt
+		}
+	}
+	return Judge(answers, r)
+}
+
+func peerOf(f *node.Facts) node.Peer {
+	p := node.Peer{
+		RunID: f.RunID, Uptime: time.Duration(f.UptimeS) * time.Second, Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
+		ReplicationID: f.ReplicationID, Volatile: f.Persistence.AppendOnly == "no", Failover: f.Discovery != "", Version: f.RedisVersion,
+		Slot: f.Slot,
+	}
+	if f.MaxMemory > 0 && f.MaxMemoryPolicy != "noeviction" {
+		p.Eviction = f.MaxMemoryPolicy
+	}
+	if f.Clock != nil {
+		p.Time = judgedAt.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
+	}
+	if f.Cluster && f.ClusterNodes < 1 {
+		p.ClusterNodes = -1
+	}
+	return p
 }
 
 // durableNote is the finding that goodNodes produces under defaultRules.
@@ -251,7 +280,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, r := goodNodes(3), defaultRules
 			test.change(a, &r)
-			got := Judge(a, r)
+			got := judgeFacts(a, r)
 			wantFindings(t, got, test.want)
 			var voters string
 			for i, n := range got.Nodes {
@@ -271,7 +300,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 
 // wantFindings checks that the findings other than durableNote have the wanted
 // prefixes, in order.
-func wantFindings(t *testing.T, r *Report, want []string) {
+func wantFindings(t *testing.T, r *audit.Report, want []string) {
 	t.Helper()
 	var got []string
 	for _, f := range r.Findings {

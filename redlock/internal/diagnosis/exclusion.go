@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"cmp"
@@ -66,27 +66,9 @@ func (r Rules) admitAll(answers []Answer) []error {
 
 // peer returns the Peer that a new connection to the node would report now.
 func (a Answer) peer() node.Peer {
-	if a.Peer != nil {
-		p := *a.Peer
-		if !p.Time.IsZero() {
-			p.Time = judgedAt.Wall().Add(p.Time.Sub(a.Connected.Wall()))
-		}
-		return p
-	}
-	f := a.Facts
-	p := node.Peer{
-		RunID: f.RunID, Uptime: time.Duration(f.UptimeS) * time.Second, Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
-		ReplicationID: f.ReplicationID, Volatile: f.Persistence.AppendOnly == "no", Failover: f.Discovery != "", Version: f.RedisVersion,
-		Slot: f.Slot,
-	}
-	if f.MaxMemory > 0 && f.MaxMemoryPolicy != "noeviction" {
-		p.Eviction = f.MaxMemoryPolicy
-	}
-	if f.Clock != nil {
-		p.Time = judgedAt.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
-	}
-	if f.Cluster && f.ClusterNodes < 1 {
-		p.ClusterNodes = -1
+	p := a.Peer
+	if !p.Time.IsZero() {
+		p.Time = judgedAt.Wall().Add(p.Time.Sub(a.Connected.Wall()))
 	}
 	return p
 }

@@ -1,10 +1,11 @@
-package audit
+package diagnosis
 
 import (
 	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -39,12 +40,12 @@ func (r Rules) checkScripts(a Answer, add addFunc) {
 		cannot = append(cannot, "released")
 	}
 	if reply := cmp.Or(f.RefusedScripts["extend"], f.RefusedScripts["release"]); reply != "" {
-		add(Problem, "cannot run the lock's scripts (%s), so locks cannot be %s: %s",
+		add(audit.Problem, "cannot run the lock's scripts (%s), so locks cannot be %s: %s",
 			reply, strings.Join(cannot, " or "), cmp.Or(rediserr.Remedy(rediserr.Error(reply)), scriptFix))
 		return
 	}
 	if reply := f.RefusedScripts["swap"]; reply != "" {
-		add(Warning, "cannot run the script of Locker.TakeOver (%s): %s", reply, scriptFix)
+		add(audit.Warning, "cannot run the script of Locker.TakeOver (%s): %s", reply, scriptFix)
 	}
 	queue, notify := f.RefusedScripts["queue"], f.RefusedScripts["notify"]
 	switch {
@@ -53,9 +54,9 @@ func (r Rules) checkScripts(a Answer, add addFunc) {
 		if strings.Contains(queue, "undeclared key") {
 			fix = "start Dragonfly with --default_lua_flags=allow-undeclared-keys, or unset Config.Fair"
 		}
-		add(Problem, "cannot keep the queues of Config.Fair (%s), so waiters are not served in order: %s", queue, fix)
+		add(audit.Problem, "cannot keep the queues of Config.Fair (%s), so waiters are not served in order: %s", queue, fix)
 	case notify != "" && !f.RefusedChannel && !slices.Contains(f.Refused, "publish"): // see checkFair
-		add(Warning, "cannot notify the waiters of Config.Fair (%s); order holds, but waiters poll: "+
+		add(audit.Warning, "cannot notify the waiters of Config.Fair (%s); order holds, but waiters poll: "+
 			"allow PUBLISH in scripts, or use another server"+rediserr.SeeMoving, notify)
 	}
 }

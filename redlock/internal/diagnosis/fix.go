@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"slices"

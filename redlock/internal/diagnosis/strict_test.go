@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"fmt"
@@ -61,7 +61,7 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 			if test.want != "" {
 				want = append(want, test.want)
 			}
-			wantFindings(t, Judge(a, r), want)
+			wantFindings(t, judgeFacts(a, r), want)
 		})
 	}
 }
@@ -94,7 +94,7 @@ func TestJudgeChecksClusterOfOneShard(t *testing.T) {
 			f := a[1].Facts
 			f.Discovery, f.Cluster, f.ClusterShards, f.ClusterNodes = "cluster", true, 1, test.members
 			f.Replicas, f.NeedsReplicas, f.IsolationS = test.replicas, test.needsReplicas, test.isolation
-			wantFindings(t, Judge(a, r), test.want)
+			wantFindings(t, judgeFacts(a, r), test.want)
 		})
 	}
 }
@@ -110,7 +110,7 @@ func TestJudgeAdvisesReplicasBeforeRequiringThem(t *testing.T) {
 		facts := a[0].Facts
 		facts.Discovery, facts.Cluster, facts.ClusterShards, facts.Unreported = f.Discovery, f.Cluster, f.ClusterShards, f.Unreported
 		const want = "connect two replicas first, because a master without one will reject all writes, and then set min-replicas-to-write 1"
-		if got := fmt.Sprint(Judge(a, r).Findings); !strings.Contains(got, want) {
+		if got := fmt.Sprint(judgeFacts(a, r).Findings); !strings.Contains(got, want) {
 			t.Errorf("%s: no %q in %s", f.Discovery, want, got)
 		}
 	}

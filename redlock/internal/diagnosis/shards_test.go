@@ -1,4 +1,4 @@
-package audit
+package diagnosis
 
 import (
 	"fmt"
@@ -6,23 +6,24 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 func TestCheckShards(t *testing.T) {
 	for name, test := range map[string]struct {
-		change func(n []NodeReport)
+		change func(n []audit.NodeReport)
 		want   []string // part of each finding
 	}{
-		"healthy":          {func([]NodeReport) {}, nil},
-		"unreachable":      {func(n []NodeReport) { n[0].Facts = nil }, nil},
-		"two shards":       {func(n []NodeReport) { n[0].Facts.ClusterShards, n[0].Facts.Master = 2, "m2" }, []string{"use FromClient"}},
-		"shared master":    {func(n []NodeReport) { n[0].Facts.Master = "m2" }, []string{"move slot 2 "}},
-		"just moved":       {func(n []NodeReport) { n[0].Facts.Master, n[0].Votes = "m2", false }, []string{"move slot 1 "}},
-		"one master":       {func(n []NodeReport) { n[1].Facts.Master, n[2].Facts.Master = "m1", "m1" }, []string{"move slot 2 ", "move slot 3 "}},
-		"full coverage":    {func(n []NodeReport) { n[1].Facts.FullCoverage = "yes" }, []string{"note: the whole cluster stops"}},
-		"unknown coverage": {func(n []NodeReport) { n[1].Facts.FullCoverage = "" }, []string{"note: the cluster does not report"}},
-		"no replicas":      {func(n []NodeReport) { n[1].Facts.FullCoverage, n[2].Facts.Replicas = "yes", 0 }, []string{"warning: if a master without replicas"}},
+		"healthy":          {func([]audit.NodeReport) {}, nil},
+		"unreachable":      {func(n []audit.NodeReport) { n[0].Facts = nil }, nil},
+		"two shards":       {func(n []audit.NodeReport) { n[0].Facts.ClusterShards, n[0].Facts.Master = 2, "m2" }, []string{"use FromClient"}},
+		"shared master":    {func(n []audit.NodeReport) { n[0].Facts.Master = "m2" }, []string{"move slot 2 "}},
+		"just moved":       {func(n []audit.NodeReport) { n[0].Facts.Master, n[0].Votes = "m2", false }, []string{"move slot 1 "}},
+		"one master":       {func(n []audit.NodeReport) { n[1].Facts.Master, n[2].Facts.Master = "m1", "m1" }, []string{"move slot 2 ", "move slot 3 "}},
+		"full coverage":    {func(n []audit.NodeReport) { n[1].Facts.FullCoverage = "yes" }, []string{"note: the whole cluster stops"}},
+		"unknown coverage": {func(n []audit.NodeReport) { n[1].Facts.FullCoverage = "" }, []string{"note: the cluster does not report"}},
+		"no replicas":      {func(n []audit.NodeReport) { n[1].Facts.FullCoverage, n[2].Facts.Replicas = "yes", 0 }, []string{"warning: if a master without replicas"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodes := goodShards()
@@ -49,15 +50,15 @@ func TestCheckShardsGivesRemediesForManagedClusters(t *testing.T) {
 }
 
 // goodShards returns the reports of three healthy shards.
-func goodShards() (nodes []NodeReport) {
+func goodShards() (nodes []audit.NodeReport) {
 	for slot := 1; slot <= 3; slot++ {
-		nodes = append(nodes, NodeReport{Votes: true, Facts: &node.Facts{Slot: slot, Master: fmt.Sprint("m", slot), ClusterShards: 3, Replicas: 1, FullCoverage: "no"}})
+		nodes = append(nodes, audit.NodeReport{Votes: true, Facts: &node.Facts{Slot: slot, Master: fmt.Sprint("m", slot), ClusterShards: 3, Replicas: 1, FullCoverage: "no"}})
 	}
 	return nodes
 }
 
-func shardFindings(r Rules, nodes []NodeReport) (found []string) {
-	r.checkShards(nodes, func(s Severity, format string, args ...any) {
+func shardFindings(r Rules, nodes []audit.NodeReport) (found []string) {
+	r.checkShards(nodes, func(s audit.Severity, format string, args ...any) {
 		found = append(found, string(s)+": "+fmt.Sprintf(format, args...))
 	})
 	return found
