@@ -251,6 +251,7 @@ func TestOnceRejectsInvalidCalls(t *testing.T) {
 			{jobs.Once(t.Context(), l, strings.Repeat("k", 1020), hold, succeed), redlock.ErrInvalid, "the limit is 1024"},
 			{jobs.Once(t.Context(), l, "job", hold, nil), redlock.ErrInvalid, "jobs: function is nil"},
 			{jobs.Once(t.Context(), l, "job", 0, succeed), redlock.ErrInvalid, "hold"},
+			{jobs.Once(t.Context(), l, "job", 99*time.Millisecond, succeed), redlock.ErrInvalid, "between 100ms and 32 days"},
 			{jobs.Once(t.Context(), l, "job", 32*day+1, succeed), redlock.ErrInvalid, "between 100ms and 32 days"},
 			{jobs.Once(canceled, l, "job", hold, succeed), context.Canceled, ""},
 		} {
