@@ -14,8 +14,8 @@ import (
 )
 
 // A claim is a lock that Once takes before the job's own, and leaves to expire after the hold or
-// MaxTTL, whichever is less. It picks one of the hosts that find that a tick has not run. Older
-// versions of the library keep no job record, and rely on the claim alone.
+// MaxTTL, whichever is less. It picks one of the hosts that find that a tick has not run. Stored
+// format 3 has no job record, so there the claim alone shows that a tick has run.
 
 // claimKey returns the key of the claim, the lock that picks one host for a tick.
 func (j *job) claimKey() string { return j.key + keyname.JobHold }
