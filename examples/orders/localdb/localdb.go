@@ -2,17 +2,13 @@
 package localdb
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
@@ -93,8 +89,8 @@ func startContainer(ctx context.Context) (*Database, error) {
 	}
 	defer port.Release() // by then, Docker listens on the port or has failed
 	cmd := exec.Command("docker", "run", "--rm", "-i", "--user", "postgres", "-p", port.Addr()+":5432", "--entrypoint", "sh", name, "-c", script)
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	log := proc.NewLog("database system is ready to accept connections")
+	cmd.Stdout, cmd.Stderr = log, log
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -114,27 +110,8 @@ func startContainer(ctx context.Context) (*Database, error) {
 			return nil
 		},
 	}
-	for {
-		select {
-		case <-client.Done():
-			return nil, fmt.Errorf("PostgreSQL in Docker exited: %w\n%s", client.Wait(), strings.TrimSpace(said.String()))
-		case <-ctx.Done():
-			return nil, errors.Join(ctx.Err(), d.Close())
-		case <-time.After(100 * time.Millisecond):
-		}
-		if answers(ctx, d.DSN) {
-			return d, nil
-		}
+	if err := client.WaitReady(ctx, log); err != nil {
+		return nil, errors.Join(fmt.Errorf("start PostgreSQL in Docker: %w", err), d.Close())
 	}
-}
-
-func answers(ctx context.Context, dsn string) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	conn, err := pgx.Connect(ctx, dsn)
-	if err != nil {
-		return false
-	}
-	defer conn.Close(ctx)
-	return conn.Ping(ctx) == nil
+	return d, nil
 }

@@ -3,14 +3,15 @@ package localdb
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
@@ -54,15 +55,7 @@ func TestDatabaseInDocker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := pgx.Connect(ctx, db.DSN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var version string
-	if err := conn.QueryRow(ctx, "SHOW server_version").Scan(&version); err != nil || version == "" {
-		t.Errorf("%q, %v", version, err)
-	}
-	conn.Close(ctx)
+	checkLogin(t, db.DSN)
 	// Simulate a crash of this process, which would also kill the Docker
 	// client.
 	if err := db.client.Kill(); err != nil {
@@ -78,6 +71,26 @@ func TestDatabaseInDocker(t *testing.T) {
 		}
 	}
 	db.Close()
+}
+
+// checkLogin checks that the server at dsn admits the user postgres. This module has no driver.
+func checkLogin(t *testing.T, dsn string) {
+	t.Helper()
+	const startup, authenticationOK = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00", "R\x00\x00\x00\x08\x00\x00\x00\x00"
+	server, err := url.Parse(dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.Dial("tcp", server.Host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	io.WriteString(conn, startup)
+	reply := make([]byte, len(authenticationOK))
+	if _, err := io.ReadFull(conn, reply); err != nil || string(reply) != authenticationOK {
+		t.Errorf("got %q and %v, want a successful login", reply, err)
+	}
 }
 
 // The Docker client ignores stdin while pulling an image, so it must be killed.
