@@ -5,7 +5,6 @@ go 1.26.0
 require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/quorumlock/quorumlock v0.1.0
-	github.com/quorumlock/quorumlock/examples/orders v0.0.0
 )
 
 require (
@@ -21,9 +20,4 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 )
 
-replace (
-	github.com/quorumlock/quorumlock => ../..
-	github.com/quorumlock/quorumlock/cmd/redlock-bench => ../../cmd/redlock-bench
-	github.com/quorumlock/quorumlock/examples/orders => ../orders
-	github.com/quorumlock/quorumlock/telemetry => ../../telemetry
-)
+replace github.com/quorumlock/quorumlock => ../..
