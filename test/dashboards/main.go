@@ -1,8 +1,8 @@
-// Command dashboard generates the Grafana dashboards for the library and the
+// Command dashboards generates the Grafana dashboards for the library and the
 // orders service from the definitions in panels.go. Run it from the repository
 // root:
 //
-//	go run ./telemetry/internal/dashboard
+//	go run ./test/dashboards
 package main
 
 import (
