@@ -255,27 +255,46 @@ func TestGrantBeforeDeniedProbeNeedsAnotherProbe(t *testing.T) {
 	}
 }
 
-// The script sets the lock, and is then denied its fence counter. The node rejects the resend unrun.
-func TestDeniedFencedAcquireLeavesNoKey(t *testing.T) {
+// The old user may set the lock, but not its fence counter.
+func TestResentAcquireGetsNewFencingToken(t *testing.T) {
 	t.Parallel()
-	const key = "Fenced:key"
 	r := startRotation(t)
-	l, _ := r.lock(t, "Fenced")
-	r.setUser("old", "-set", "(+set ~"+key+")")
+	l, first := r.lock(t, "Fenced")
+	check(t, first.Release(t.Context()))
+	r.provide(as("new"))
+	r.setUser("old", "-@write", "(+set ~Fenced:held)")
+	second, err := l.TryAcquire(t.Context(), "held")
+	check(t, err)
+	if second.Fence() <= first.Fence() || r.asked.Load() != 2 {
+		t.Errorf("got fencing token %d after %d with %d logins, want a higher one with 2", second.Fence(), first.Fence(), r.asked.Load())
+	}
+}
+
+// The script sets the first lock, and is denied EXISTS for the second one's missing counter. The
+// node rejects the resend without running it. A Locker releases a key unless its reply has Nothing.
+func TestDeniedFencedBatchLeavesItsKeysToBeReleased(t *testing.T) {
+	t.Parallel()
+	r := startRotation(t)
+	conn, err := r.node().Connect(t.Context(), patience)
+	check(t, err)
+	defer conn.Close()
+	r.shard(0).Do("set", "first:fence", "1")
+	r.setUser("old", "-exists")
 	r.provide(func() (string, string, error) {
-		if r.asked.Load() == 2 {
-			r.rejectOpenConnections("LOADING Redis is loading the dataset in memory")
-		}
+		r.rejectOpenConnections("LOADING Redis is loading the dataset in memory")
 		return as("new")()
 	})
-	wantText(t, l.TryDo(t.Context(), "key", nothing), "LOADING")
-	if r.shard(0).Do("exists", key) != "1" {
-		t.Fatal("the denied script did not set the key")
+	var batch []*node.Op
+	for _, key := range []string{"first", "second"} {
+		batch = append(batch, &node.Op{Kind: node.OpAcquire, Key: key, Token: "token", TTL: time.Hour, Counter: key + ":fence", CounterTTL: time.Hour, Fence: 2})
 	}
-	r.stale.Clear()
-	check(t, l.Close(t.Context()))
-	if r.shard(0).Do("exists", key) != "0" {
-		t.Error("the key was left behind")
+	check(t, conn.Send(t.Context(), batch))
+	wantText(t, batch[0].Reply.Err, "LOADING")
+	if r.shard(0).Do("exists", "first") != "1" {
+		t.Fatal("the denied script set no key")
+	}
+	if batch[0].Reply.Nothing {
+		t.Error("the reply says that the key needs no release")
 	}
 }
 
