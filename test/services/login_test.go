@@ -232,6 +232,37 @@ func TestSlowProviderDelaysNoCallAndHelpsLaterOnes(t *testing.T) {
 	poll.Until(t, "a lock", func() bool { return l.TryDo(t.Context(), "key", nothing) == nil })
 }
 
+func TestHungCallOfProviderBlocksNoLaterOne(t *testing.T) {
+	t.Parallel()
+	r, cfg := startRotation(t), config("")
+	cfg.NodeTimeout = 0
+	l := newLocker(t, []redlock.Node{r.node()}, cfg)
+	check(t, l.Ready(t.Context()))
+	var hasHung atomic.Bool
+	r.provide(func() (string, string, error) {
+		if !hasHung.Swap(true) {
+			<-t.Context().Done()
+		}
+		return as("new")()
+	})
+	r.setUser("old", "resetkeys")
+	poll.Until(t, "a lock", func() bool { return l.TryDo(t.Context(), "key", nothing) == nil })
+}
+
+// Without INFO, the health check is a PING, whose denial alone does not end the connection.
+func TestIdleLockerAsksProviderIfPingIsDenied(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	r := startRotation(t)
+	r.setUser("old", "-info")
+	r.lock(t, "BestEffort")
+	r.provide(as("new"))
+	r.setUser("old", "reset")
+	poll.Until(t, "a call of the provider", func() bool { return r.asked.Load() > 1 })
+}
+
 // The old user's SET is granted, but the marker cannot be read after it.
 func TestGrantBeforeDeniedProbeNeedsAnotherProbe(t *testing.T) {
 	t.Parallel()
