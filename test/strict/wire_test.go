@@ -61,9 +61,13 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	_, err = c.TakeOver(ctx, "c", token)
 	step("take over", err)
 	if idle {
-		poll.UntilWithBackoff(t, "a health check", func() bool { return len(p.Recorded()) > 0 })
-		_, err = c.Inspect(ctx, "a") // its commands follow those of the health check
-		step("idle, then inspect", err)
+		// Make no call: behind an unanswered health check, it could cause a nudge.
+		commands := 1
+		if cfg.Strict {
+			commands = 2
+		}
+		poll.UntilWithBackoff(t, "a health check", func() bool { return len(p.Recorded()) >= commands })
+		step("idle", nil)
 	} else {
 		_, err = c.Audit(ctx)
 		step("audit", err)
@@ -143,11 +147,9 @@ eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1000 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 4 next 1000 token 1000
 +eval _ 1 audit:_ "" 3 "" token 1000
 `
-	idleCommands = `# idle, then inspect
+	idleCommands = `# idle
 info replication
 +pttl quorumlock:marker
-get a
-pttl a
 `
 )
 
