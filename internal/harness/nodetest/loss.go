@@ -40,6 +40,7 @@ func (n *Node) replaceProcess(change func()) {
 	n.conns = map[int64]*conn{}
 	n.lastID, n.waiting = 0, nil
 	n.run++
+	n.lostData = true
 	change()
 	n.mu.Unlock()
 	for _, c := range conns {
@@ -51,5 +52,6 @@ func (n *Node) replaceProcess(change func()) {
 func (n *Node) Flush() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.lostData = true
 	clear(n.keys)
 }
