@@ -3,7 +3,7 @@
 // takes a lock on three independent masters:
 //
 //	nodes := []string{"10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"}
-//	locker, err := redlock.Dial(nodes, redlock.Config{KeyPrefix: "lock:", Strict: true})
+//	locker, err := redlock.Dial(nodes, redlock.Config{KeyPrefix: "lock:"})
 //	if err != nil {
 //		return err
 //	}
@@ -14,7 +14,7 @@
 //		locker.Close(ctx)
 //	}()
 //
-//	// With Strict, the first lock on new servers waits for 32 s.
+//	// The first lock with a new prefix waits for 32 s.
 //	err = locker.WithMaxWait(time.Minute).Do(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
 //		return writeReport(ctx) // ctx is canceled if the lock is lost
 //	})
@@ -50,14 +50,11 @@
 //
 // A restart, flush or failover can lose a lock that is still held. Would a second holder
 // do harm?
-//   - No: set [Config.BestEffort]. Locking resumes at once.
-//   - Yes: set [Config.Strict]. The server is then quarantined: it grants nothing for
-//     32 s, until its lost locks have expired. That includes its first use with a
-//     KeyPrefix. [Locker.Ready] waits until a quorum can vote.
-//
-// Setting neither selects the default mode, which Dial accepts but Open does not. It
-// quarantines a server that has just started or restarted, but can miss a flush, an
-// eviction, a failover or a clock jump.
+//   - Yes: keep the default. A marker key on each server reveals the loss, and the server is
+//     quarantined: it grants nothing for 32 s, until its lost locks have expired. That
+//     includes its first use with a KeyPrefix. [Locker.Ready] waits until a quorum can vote.
+//     A server that could lose locks undetected, as by eviction, does not vote.
+//   - No: set [Config.BestEffort]. Locking starts and resumes at once.
 //
 // # Errors
 //

@@ -15,8 +15,8 @@ func (c *core) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case c.cfg.mode().ReservesMarker() && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Marker):
-		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
+	case hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Marker):
+		return invalidf("key %q is reserved for the marker key: use another name", key)
 	case c.cfg.Fair && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Flag):
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
 	}

@@ -4,12 +4,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
 // Open returns a Locker for the Redis behind client: one server, a Sentinel group or a
-// Cluster. cfg must set [Config.Strict] or [Config.BestEffort].
+// Cluster.
 //
 // It calls [New] with [FromShards] for a Cluster, unless [Config.KeyPrefix] has a hash tag,
 // and otherwise with [FromClient]. It does not wait for Redis; see [Locker.Ready].
@@ -21,10 +20,6 @@ import (
 // A Cluster of one shard also accepts plain clients, which exclude cluster clients only if
 // the prefix has a hash tag. Adding one renames the keys, so stop all clients first.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
-	if cfg.mode() == lockmode.RestartOnly {
-		return nil, invalidf("Open needs Config.Strict or Config.BestEffort: a restart or failover can lose a lock that is still held, " +
-			"so set Strict if a second holder would do harm, and BestEffort otherwise")
-	}
 	if redisnode.IsCluster(client) && !keyname.HasHashTag(cfg.KeyPrefix) {
 		return New(FromShards(client), cfg)
 	}

@@ -74,7 +74,7 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	}
 	var nodes []redlock.Node
 	for _, node := range n {
-		if cfg.Strict {
+		if !cfg.BestEffort {
 			node.mem.Provision(cfg.KeyPrefix+keyname.Marker, len(n))
 		}
 		nodes = append(nodes, node.mem)

@@ -111,7 +111,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, cmp.Or(s.nodes.CheckFailover(cfg.Strict, cfg.BestEffort), s.nodes.CheckPrefix(s.prefix))
+	return s, s.nodes.CheckPrefix(s.prefix)
 }
 
 // checkMode returns an error if more than one of -at-least, -every, -shared and -slots is set.

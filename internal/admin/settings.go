@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -25,18 +24,8 @@ func (s clientSettings) prefix() cli.Prefix {
 	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
 }
 
-// mode returns how clients treat a node that may have lost keys, as -strict and -best-effort select.
-func (s clientSettings) mode() lockmode.Mode { return lockmode.Of(s.Strict, s.BestEffort) }
-
-// leaseTTL returns the value for Config.TTL: -ttl, or by default MaxTTL. With -strict or
-// -best-effort, the default is at most the library's, because a safe failover needs a margin between
-// TTL and MaxTTL.
-func (s clientSettings) leaseTTL() time.Duration {
-	if s.mode().AllowsFailover() {
-		return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL))
-	}
-	return cmp.Or(s.TTL, s.MaxTTL)
-}
+// leaseTTL returns the value for Config.TTL: -ttl, or the library's default.
+func (s clientSettings) leaseTTL() time.Duration { return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL)) }
 
 // config returns the Locker configuration that the flags describe.
 func (s clientSettings) config() redlock.Config {

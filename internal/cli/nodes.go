@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -202,16 +201,6 @@ func (s NodeSet) RejectGroups(why string) error {
 		}
 	}
 	return nil
-}
-
-// CheckFailover returns an error if a node of s can fail over, unless the flag -strict or
-// -best-effort is set.
-func (s NodeSet) CheckFailover(strict, bestEffort bool) error {
-	if lockmode.Of(strict, bestEffort).AllowsFailover() {
-		return nil
-	}
-	return s.RejectGroups("requires -strict: without it, a failover can give a lock two holders; " +
-		"or, if a rare second holder does no harm, pass -best-effort instead")
 }
 
 // HasShards reports whether a URL of s has the option shards=3.

@@ -45,7 +45,7 @@ func Check(cfg redlock.Config) error {
 	case cfg.TTL > cfg.MaxTTL:
 		return fmt.Errorf("invalid value %v for flag -ttl: want at most -max-ttl (%v)", cfg.TTL, cfg.MaxTTL)
 	case cfg.BestEffort && cfg.Fenced:
-		return errors.New("flags -best-effort and -fenced cannot be combined: fencing tokens stay in order only with quarantines, so use -strict or drop -fenced")
+		return errors.New("flags -best-effort and -fenced cannot be combined: fencing tokens stay in order only with quarantines, so drop one of them")
 	case cfg.BestEffort && cfg.DurableNodes:
 		return errors.New("flags -best-effort and -durable cannot be combined: -best-effort quarantines no node anyway, so drop -durable")
 	}

@@ -7,7 +7,7 @@ package keyname
 import "strings"
 
 const (
-	// Marker follows the key prefix in the name of the marker key of Config.Strict.
+	// Marker follows the key prefix in the name of the marker key.
 	Marker = "quorumlock:marker"
 
 	// Flag follows the key prefix in the name of a key that exists while any lock with

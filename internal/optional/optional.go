@@ -3,7 +3,11 @@
 // would still compile but disable it. Tests therefore assert which types implement them.
 package optional
 
-import "context"
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
 
 // A Pipeliner is a node.Conn that can send a batch before earlier ones have their replies.
 type Pipeliner interface {
@@ -22,6 +26,24 @@ type Idler interface {
 	// Idle blocks until the connection fails and returns the error, or returns nil when ctx
 	// is done. Only Close may be called concurrently.
 	Idle(ctx context.Context) error
+}
+
+// Traits holds what a connection knows of its server beyond node.Peer.
+type Traits struct {
+	NeedsReplicas bool // it rejects writes while too few replicas are connected (min-replicas-to-write)
+}
+
+// A Describer is a node.Conn that knows its server's Traits.
+type Describer interface {
+	Traits() Traits
+}
+
+// TraitsOf returns the Traits of conn's server, which are zero unless conn is a Describer.
+func TraitsOf(conn node.Conn) Traits {
+	if d, ok := conn.(Describer); ok {
+		return d.Traits()
+	}
+	return Traits{}
 }
 
 // A MoveReporter is a node.Node that follows its host name to new addresses.

@@ -46,7 +46,7 @@ type NodeReport struct {
 	QuarantinedS float64 `json:"quarantined_s,omitempty"`
 	// QuarantineCause is the cause of the quarantine, if QuarantinedS is not zero.
 	QuarantineCause node.QuarantineCause `json:"quarantine_cause,omitempty"`
-	// NeedsMarker reports that the node has no valid marker key for Config.Strict.
+	// NeedsMarker reports that the node has no valid marker key.
 	// Its quarantine starts, and QuarantinedS counts down, only once it gets one.
 	NeedsMarker bool `json:"needs_marker,omitempty"`
 	// Run is the first eight characters of the node's run_id, or empty if that is unknown or does

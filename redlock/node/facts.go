@@ -32,14 +32,14 @@ type Facts struct {
 	NeedsReplicas bool `json:"needs_replicas,omitempty"`
 	// IsolationS is how many seconds the node keeps accepting writes after it is cut
 	// off from its replicas or its cluster, not counting time for which it is paused.
-	// It is zero if unknown or unlimited, and is queried only with Config.Strict.
+	// It is zero if unknown or unlimited, and is not queried with Config.BestEffort.
 	IsolationS float64 `json:"isolation_s,omitempty"`
 	// Loading reports that the node is loading its data set and rejects most
 	// commands. Only its product, version and uptime are known then.
 	Loading bool `json:"loading,omitempty"`
 	// Unreported names what the node did not report, where zero would be a meaningful value too:
 	//   - uptime_in_seconds, connected_slaves and maxmemory, if they are missing from INFO
-	//   - disconnected_slaves, with Config.Strict, if the master of a cluster's only shard may have
+	//   - disconnected_slaves, without Config.BestEffort, if the master of a cluster's only shard may have
 	//     replicas, but none is connected
 	//   - other_shards, without Config.BestEffort, if the node is behind Codis
 	Unreported []string `json:"unreported,omitempty"`
@@ -70,7 +70,7 @@ type Facts struct {
 	RefusedWrites string `json:"refused_writes,omitempty"`
 	// RefusedScripts holds the node's error message for each script that failed in
 	// a dry run: "extend", "release" and "swap", "acquire" with Config.Fenced, "marker"
-	// with Config.Strict, and "queue" and "notify" with Config.Fair. No script is tried
+	// without Config.BestEffort, and "queue" and "notify" with Config.Fair. No script is tried
 	// if the node rejects writes, the test key, or a command that scripts need.
 	RefusedScripts map[string]string `json:"refused_scripts,omitempty"`
 	// RefusedInfo is the node's error message if it rejects INFO.

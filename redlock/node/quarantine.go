@@ -34,10 +34,9 @@ const (
 	// that it was ahead of the client's on first contact.
 	CauseClockJump QuarantineCause = "clock_jump"
 	// CauseNewMarker means that the node's marker key was new on first contact. The
-	// node either had not been used with Config.Strict, or lost its data earlier.
+	// node either had not been used with this key prefix, or lost its data earlier.
 	CauseNewMarker QuarantineCause = "new_marker"
-	// CauseNewVoter means that the node was not eligible to vote until recently, or
-	// that it does not report its uptime and the client has just reached it.
+	// CauseNewVoter means that the node was not eligible to vote until recently.
 	CauseNewVoter QuarantineCause = "new_voter"
 )
 

@@ -47,9 +47,9 @@ func noteAcceptedRisks(a Answer, add addFunc) {
 	add(audit.Note, "can give a lock two holders through %s, which Config.BestEffort accepts", strings.Join(events, " or "))
 }
 
-// checkStrictNeighbors adds a warning if Config.Strict is, or once was, in use under the
-// prefix of a client with Config.BestEffort.
-func (r Rules) checkStrictNeighbors(a Answer, add addFunc) {
+// checkSafeNeighbors adds a warning if clients without Config.BestEffort use, or once used, the
+// prefix of a client that has it.
+func (r Rules) checkSafeNeighbors(a Answer, add addFunc) {
 	if a.Marker.Value == "" {
 		return
 	}
@@ -59,6 +59,6 @@ func (r Rules) checkStrictNeighbors(a Answer, add addFunc) {
 			key = shard.AddTag(r.KeyPrefix, key)
 		}
 	}
-	add(audit.Warning, "has a marker of Config.Strict under this prefix, and one client with Config.BestEffort voids exclusion for the keys that it "+
-		"shares with Strict clients: use Strict too, or another prefix for other keys; if no Strict client remains, delete the key %q", key)
+	add(audit.Warning, "has a marker key under this prefix, and one client with Config.BestEffort voids exclusion for the keys that it "+
+		"shares with other clients: unset BestEffort, or use another prefix for other keys; if all clients have BestEffort, delete the key %q", key)
 }

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
@@ -50,9 +48,9 @@ func (r Rules) admitAll(answers []Answer) []error {
 			if a.Facts == nil || a.Facts.Loading || (a.Met && !a.Barred) != admitted {
 				continue
 			}
-			why[i] = voters.Admit(i, a.peer(), judgedAt)
-			if why[i] == nil && r.Strict && a.MarkerErr == nil {
-				why[i] = admitMarker(voters, i, a)
+			why[i] = voters.Admit(i, a.peer(), a.Traits, judgedAt)
+			if why[i] == nil && r.NeedsMarker(a.Peer) && a.MarkerErr == nil {
+				why[i] = r.admitMarker(voters, i, a)
 			}
 			if why[i] == nil && !a.Met {
 				if q := voters.Quarantined(i, judgedAt, judgedAt); q != nil {
@@ -90,11 +88,7 @@ func (r Rules) findExclusion(a Answer, admitErr error) *exclusion {
 	case f.Loading:
 		return &exclusion{why: "is loading its data", fix: "wait; it rejects lock commands until loading finishes"}
 	case f.Role == "sentinel":
-		fix := "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master" + rediserr.SeeMoving + rediserr.OrBestEffort
-		if lockmode.Of(r.Strict, r.BestEffort).AllowsFailover() {
-			fix = "use a redis+sentinel:// URL, or the address of an independent master" + rediserr.SeeMoving
-		}
-		return &exclusion{why: "is a sentinel", fix: fix}
+		return &exclusion{why: "is a sentinel", fix: "use a redis+sentinel:// URL, or the address of an independent master" + rediserr.SeeMoving}
 	case errors.As(admitErr, &barred):
 		return r.barExclusion(a, barred)
 	}
@@ -112,17 +106,17 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 			why: "denies this user access to the lock keys (" + f.RefusedKey + ")",
 			fix: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
 		}
-	case slices.ContainsFunc(missing, r.neededToVote):
+	case r.cannotVoteWithout(a, missing):
 		return &exclusion{why: "does not allow this user to run " + strings.Join(missing, ", "), fix: a.permissionFix(missing...)}
 	case fromMillis(f.RoundTripMS) > r.NodeTimeout && r.NodeTimeout > 0:
 		return &exclusion{
 			why: fmt.Sprintf("has a round-trip time of at least %v, so no reply arrives within Config.NodeTimeout (%v)", fromMillis(f.RoundTripMS), r.NodeTimeout),
 			fix: latencyFix,
 		}
-	case a.MarkerErr != nil && r.Strict:
-		return &exclusion{why: "cannot be checked by Config.Strict (" + a.MarkerErr.Error() + ")", fix: cmp.Or(rediserr.Remedy(a.MarkerErr), scriptFix)}
+	case a.MarkerErr != nil && !r.BestEffort:
+		return &exclusion{why: "cannot be checked for a loss of data (" + a.MarkerErr.Error() + ")", fix: cmp.Or(rediserr.Remedy(a.MarkerErr), scriptFix)}
 	case f.RefusedScripts["marker"] != "":
-		return &exclusion{why: "cannot store the marker of Config.Strict (" + f.RefusedScripts["marker"] + ")", fix: scriptFix}
+		return &exclusion{why: "cannot store the marker key (" + f.RefusedScripts["marker"] + ")", fix: scriptFix}
 	}
 	return a.fencingExclusion()
 }
@@ -132,7 +126,7 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	var quarantined *node.QuarantineError
 	if errors.As(a.Standing, &quarantined) {
-		return r.explainQuarantine(a, quarantined)
+		return quarantineExclusion(quarantined)
 	}
 	if marker := r.markerExclusion(a, admitErr); marker != nil {
 		return marker
@@ -141,10 +135,7 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	keepsKeys := r.Durable && !a.peer().Volatile
 	if restarted && !keepsKeys && !r.BestEffort {
 		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
-		if !r.Strict { // the Locker may still be connected to another server
-			quarantined.Advice = protocol.EndsByItself + ", but " + protocol.AddressFix
-		}
-		return r.explainQuarantine(a, quarantined)
+		return quarantineExclusion(quarantined)
 	}
 	if a.Hung {
 		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
@@ -153,22 +144,9 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
 	}
 	if errors.As(admitErr, &quarantined) {
-		return r.explainQuarantine(a, quarantined)
+		return quarantineExclusion(quarantined)
 	}
 	return nil
-}
-
-// explainQuarantine returns the exclusion for a quarantined node. It advises waiting or, if the node
-// hides its uptime and Config.Strict is not set, explains that every new client must wait.
-func (r Rules) explainQuarantine(a Answer, quarantined *node.QuarantineError) *exclusion {
-	b := quarantineExclusion(quarantined)
-	if p := a.peer(); p.UptimeUnknown && !r.Strict {
-		b.fix = "every new client waits this long, in case the node has just lost locks"
-		if p.Proxied {
-			b.fix += "; to accept that risk, " + protocol.AllowFix(r.Rules, p) + rediserr.OrBestEffort
-		}
-	}
-	return b
 }
 
 // barExclusion returns the exclusion for a node that cannot vote until it is
@@ -182,13 +160,13 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 			fix: "replace one of the two addresses with an independent server on every client; a server has only one vote" + rediserr.SeeMoving,
 		}
 	case e.Bar == protocol.Member:
-		return &exclusion{why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes), fix: protocol.ClusterFix(r.Rules)}
+		return &exclusion{why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes), fix: protocol.ClusterFix}
 	case e.Bar == protocol.Replica:
 		return &exclusion{why: "is a replica", fix: "replace it with an independent master; a replica lags behind and can miss locks" + rediserr.SeeMoving}
 	case e.Bar != protocol.Unidentified:
 		return &exclusion{why: "is " + e.Error()}
 	case r.Strict && shortensTTLs(f): // Config.AllowUnidentified would not help
-		return &exclusion{why: "is " + protocol.ErrShortMarker.Error()}
+		return &exclusion{why: "is " + r.ShortMarkerError(a.Peer).Error()}
 	case f.RunID != "":
 		return &exclusion{why: "is in cluster mode but does not report the cluster size", fix: a.permissionFix("cluster|info") + ", or " + allow}
 	}

@@ -41,7 +41,7 @@ func (r Rules) checkNode(a Answer, n audit.NodeReport, add addFunc) {
 	r.checkFair(a, add)
 	r.checkClusterSize(a, add)
 	if r.BestEffort {
-		r.checkStrictNeighbors(a, add)
+		r.checkSafeNeighbors(a, add)
 	} else {
 		r.checkIdentity(a, add)
 		r.checkFailover(a, add)
@@ -67,26 +67,23 @@ func (r Rules) checkNode(a Answer, n audit.NodeReport, add addFunc) {
 	}
 }
 
-// neededToVote reports whether a node needs command to grant a lock, rather
+// cannotVoteWithout reports whether a node needs one of the commands to grant a lock, rather
 // than only to extend, release or inspect one.
-func (r Rules) neededToVote(command string) bool {
-	switch command {
-	case "set":
-		return true
-	case "mget", "eval":
-		return r.Strict || r.Fenced
-	case "pttl":
-		return r.Strict
-	case "evalsha", "exists", "time":
-		return r.Fenced
+func (r Rules) cannotVoteWithout(a Answer, commands []string) bool {
+	needed := []string{"set"}
+	if r.NeedsMarker(a.Peer) {
+		needed = append(needed, "mget", "eval", "pttl")
 	}
-	return false
+	if r.Fenced {
+		needed = append(needed, "mget", "eval", "evalsha", "exists", "time")
+	}
+	return slices.ContainsFunc(commands, func(c string) bool { return slices.Contains(needed, c) })
 }
 
 // checkPermissions adds findings for denied commands and keys that do not keep the node from voting.
 func (r Rules) checkPermissions(a Answer, add addFunc) {
 	f := a.Facts
-	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
+	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !r.cannotVoteWithout(a, missing) {
 		add(audit.Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
 	}
 	if f.RefusedKey != "" && !r.Prefixed {
@@ -102,8 +99,8 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 		switch {
 		case !slices.Contains(f.Refused, o.command), o.command == "time" && r.Fenced:
 			continue
-		case o.command == "time" && r.Strict && a.Peer.Time.IsZero():
-			severity, o.consequence = audit.Warning, "Config.Strict misses a jump of its clock before a client's first contact"
+		case o.command == "time" && r.NeedsMarker(a.Peer) && a.Peer.Time.IsZero():
+			severity, o.consequence = audit.Warning, "a jump of its clock before a client's first contact goes undetected"
 		}
 		add(severity, "does not allow this user to run %s, so %s: %s", o.command, o.consequence, a.permissionFix(o.command))
 	}
@@ -111,7 +108,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 
 // checkClusterSize warns if a voter hides its cluster's size, and so may serve only some keys.
 func (r Rules) checkClusterSize(a Answer, add addFunc) {
-	if p := a.peer(); p.ClusterNodes < 0 && (r.Anonymous || r.BestEffort) && !r.Strict && !r.OneSlot && p.Slot == 0 && p.RunID != "" && !p.Proxied {
+	if p := a.peer(); p.ClusterNodes < 0 && r.BestEffort && !r.OneSlot && p.Slot == 0 && p.RunID != "" && !p.Proxied {
 		add(audit.Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))
 	}
 }
@@ -170,7 +167,7 @@ func (r Rules) checkNodeSet(report *audit.Report, clock node.ClockFacts) {
 	}
 	r.checkShards(report.Nodes, add)
 	switch {
-	case n == 1 && report.Nodes[0].Facts != nil && report.Nodes[0].Facts.Discovery != "" && r.Strict:
+	case n == 1 && report.Nodes[0].Facts != nil && report.Nodes[0].Facts.Discovery != "" && !r.BestEffort:
 		fix := "3 independent nodes avoid that"
 		if report.Nodes[0].Facts.ClusterShards >= len(keyname.Shards) {
 			fix += ", as do three shards of this cluster (FromShards, or shards=3 in the URL); all clients must switch together"
@@ -215,16 +212,3 @@ func (r Rules) clockConsequence() string {
 }
 
 func fromMillis(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
-
-// formatBytes formats a size in binary units, as in "100 MiB".
-func formatBytes(n int64) string {
-	for _, u := range []struct {
-		size int64
-		name string
-	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
-		if n >= u.size {
-			return fmt.Sprintf("%.4g %s", float64(n)/float64(u.size), u.name)
-		}
-	}
-	return fmt.Sprintf("%d bytes", n)
-}

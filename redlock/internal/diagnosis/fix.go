@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -58,14 +57,6 @@ func (a Answer) identityFix() string {
 		return a.permissionFix("info")
 	}
 	return "bypass any proxy that filters INFO, or use a server that reports a run_id" + rediserr.SeeMoving
-}
-
-// evictionFix returns advice on turning eviction off.
-func (a Answer) evictionFix() string {
-	if a.isConfigurable() && a.Facts.RunID != "" {
-		return "run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE"
-	}
-	return protocol.EvictionFix(a.peer()) + ", in the server's or the provider's settings"
 }
 
 // lastResort is the fix for a risk that no setting removes.

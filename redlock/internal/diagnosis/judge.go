@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -28,7 +29,8 @@ type Answer struct {
 	// Peer is the server as the audit's connection identified it. Judge decides from it whether the
 	// node may vote, as a Locker does. It is zero if the audit could not connect.
 	Peer      node.Peer
-	Connected clock.Instant // when the audit connected and read Peer; used to compare clocks
+	Traits    optional.Traits // what that connection knows of the server beyond Peer
+	Connected clock.Instant   // when the audit connected and read Peer; used to compare clocks
 
 	// Met reports whether the Locker's first attempt to connect to the node has ended, successfully
 	// or not. Until then, Judge derives any quarantine from Peer and Marker, as a new client would.
@@ -45,7 +47,7 @@ type Answer struct {
 	// Run is the run_id that the Locker last accepted for the node, or empty if unknown.
 	Run string
 
-	// Marker is the node's marker key. It is read only with Config.Strict or Config.BestEffort.
+	// Marker is the node's marker key. It is not read on a node that Config.AllowUnidentified exempts.
 	Marker node.Marker
 	// MarkerErr is the node's error reply, if it refused to read the marker.
 	MarkerErr error

@@ -22,14 +22,14 @@ func (r Rules) checkShards(nodes []audit.NodeReport, add addFunc) {
 	}
 	r.checkSharedMasters(shards, add)
 	checkCoverage(shards, add)
-	if r.Strict && len(shards) > 0 && len(nodes) == len(keyname.Shards) {
+	if !r.BestEffort && len(shards) > 0 && len(nodes) == len(keyname.Shards) {
 		add(audit.Note, "if two of the three masters fail over within %v, as in an upgrade that a provider or operator paces, "+
 			"all leases end and none is granted for up to that long: schedule upgrades for a time when that is harmless, or %s", r.Quarantine(), shardFix)
 	}
 }
 
 // shardFix is advice for users who cannot administer their cluster. It avoids the outage that
-// follows under Config.Strict when two of the three shards fail over together.
+// follows when two of the three shards fail over together.
 const shardFix = "use one slot of the cluster and two small servers as the three nodes, after stopping all clients" + rediserr.SeeMoving + rediserr.OrBestEffort
 
 // checkSharedMasters adds a finding for each node from redlock.FromShards that shares its master

@@ -116,7 +116,7 @@ func (l *Lane) connectAndWatch(ctx context.Context) (conn node.Conn, frozen bool
 
 // admit runs Config.Admit and Config.Verify for a new connection, and returns the connection to use.
 func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
-	if err := l.Admit(conn.Peer(), l.Clock.Now()); err != nil {
+	if err := l.Admit(conn, l.Clock.Now()); err != nil {
 		return nil, Bar(err)
 	}
 	if l.Verify == nil {

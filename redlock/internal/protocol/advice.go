@@ -42,19 +42,6 @@ func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 // a client cannot tell a first use from a loss of data.
 const EndsByItself = "this ends by itself"
 
-// AddressFix is advice for a client that may be connected to a node's former address. Only the
-// modes that allow failovers follow a host name.
-const AddressFix = "if the nodes' addresses have changed, this client needs a restart"
-
-// sameServerAdvice returns the advice to restart the client if the nodes' addresses have changed, as
-// a suffix for a SameServer error. It returns "" in the modes that follow a host name.
-func (r Rules) sameServerAdvice() string {
-	if r.mode().AllowsFailover() {
-		return ""
-	}
-	return " (" + AddressFix + ")"
-}
-
 // adviceFor returns the advice for a quarantine of n: that it ends by itself, and what to do if the
 // marker shows another client's different MaxTTL.
 func (r Rules) adviceFor(n *member) string {

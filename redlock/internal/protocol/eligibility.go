@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -23,17 +24,19 @@ type BarredError struct {
 type Bar uint8
 
 const (
-	Unidentified  Bar = iota // the node does not report its run_id or its cluster size
-	Replica                  // the node is not a master
-	Member                   // the node belongs to a multi-node cluster
-	SameServer               // the same server already votes under another name
-	Evicting                 // with Strict: the node can evict keys
-	Outdated                 // with Strict: the server is too old
-	NodeCount                // with Strict: other clients list an incompatible number of nodes
-	UnknownMarker            // with Strict: the marker key has an unknown format
-	Unverifiable             // with Strict: the node may fail over or evict without reporting it
-	Sharded                  // with Strict: one marker may not cover all keys
-	ShortMarker              // with Strict: the node shortens the marker's TTL
+	Unidentified Bar = iota // the node does not report its run_id or its cluster size
+	Replica                 // the node is not a master
+	Member                  // the node belongs to a multi-node cluster
+	SameServer              // the same server already votes under another name
+
+	// The remaining bars do not apply with BestEffort.
+	Evicting      // the node can evict keys
+	Outdated      // the server is too old
+	NodeCount     // other clients list an incompatible number of nodes
+	UnknownMarker // the marker key has an unknown format
+	Unverifiable  // the node may fail over or evict without reporting it
+	Sharded       // one marker may not cover all keys
+	ShortMarker   // the node shortens the marker's TTL
 )
 
 // Error returns "not a voter" followed by the reason.
@@ -44,31 +47,35 @@ func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 
 // checkVoter returns a [*BarredError] if p is barred, or nil. Lockers, Init and audits all decide by
 // this rule. If several reasons apply, it prefers one that no setting of the client can remove.
-func (r Rules) checkVoter(p node.Peer) error {
-	canUseCluster := r.mode().AllowsFailover() && r.keepsOneSlot(p)
+func (r Rules) checkVoter(p node.Peer, t optional.Traits) error {
+	outdated := IsOutdated(p.Version) && r.NeedsMarker(p)
+	replicated := p.Failover || p.ClusterNodes != 0 || t.NeedsReplicas
 	switch {
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote: use the address of the master or primary endpoint"}
-	case p.ClusterNodes > 1 && !canUseCluster:
-		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix(r))}
+	case p.ClusterNodes > 1 && !r.keepsOneSlot(p):
+		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
 	case r.BestEffort:
 		return nil // it accepts the remaining risks
-	case r.Strict && IsOutdated(p.Version):
+	case outdated && replicated:
+		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and a server in a Cluster, behind Sentinel or with min-replicas-to-write needs 6.2.7 or later: " +
+			"upgrade the server if you can, or use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}
+	case outdated && r.Strict:
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
 			"upgrade the server if you can, or unset Strict and use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}
-	case r.Strict && p.Eviction != "":
-		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + EvictionFix(p) + rediserr.OrBestEffort}
-	case r.Strict && p.Failover && p.Proxied && p.RunID == "":
-		return &BarredError{Bar: Unverifiable, why: "it fails over, and does not report its identity, which Config.Strict needs to detect that: " +
+	case p.Eviction != "":
+		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + evictionFix(p) + rediserr.OrBestEffort}
+	case p.Failover && p.Proxied && p.RunID == "":
+		return &BarredError{Bar: Unverifiable, why: "it fails over, and does not report its identity, which is needed to detect that: " +
 			infoFix(p) + unidentifiedReason(p) + rediserr.OrBestEffort}
 	case (p.RunID == "" || p.ClusterNodes < 0) && !r.Anonymous:
 		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
 			infoFix(p) + ", or " + AllowFix(r, p) + unidentifiedReason(p) + rediserr.OrBestEffort}
-	case r.Strict && !r.Anonymous && (p.Proxied || p.EvictionUnknown):
+	case !r.Anonymous && (p.Proxied || p.EvictionUnknown):
 		return &BarredError{Bar: Unverifiable, why: "it " + describeUnreported(p) + ", and two clients could hold the same lock: " +
 			"use another server" + rediserr.SeeMoving + " or, to accept that, " + AllowFix(r, p) + rediserr.OrBestEffort}
 	case r.needsHashTag(p):
-		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and the marker of Config.Strict covers only one: " + hashTagFix}
+		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and its marker key covers only one: " + hashTagFix}
 	}
 	return nil
 }
@@ -76,26 +83,27 @@ func (r Rules) checkVoter(p node.Peer) error {
 // keepsOneSlot reports whether all of this client's keys on p are in one hash slot.
 func (r Rules) keepsOneSlot(p node.Peer) bool { return r.OneSlot || p.Slot != 0 }
 
-// needsHashTag reports whether Rules.Strict requires a hash tag in the key prefix, because p may
+// needsHashTag reports whether the key prefix needs a hash tag, because p may
 // otherwise store locks on other shards than their marker.
 func (r Rules) needsHashTag(p node.Peer) bool {
-	return r.Strict && !r.keepsOneSlot(p) && (p.Proxied || p.ClusterNodes < 0)
+	return r.NeedsMarker(p) && !r.keepsOneSlot(p) && (p.Proxied || p.ClusterNodes < 0)
 }
 
-// describeUnreported says which faults Rules.Strict cannot detect on p, and why.
+// describeUnreported says which faults cannot be detected on p, and why.
 func describeUnreported(p node.Peer) string {
 	switch {
 	case !p.Proxied:
-		return "does not report its eviction policy, so Config.Strict cannot detect eviction"
+		return "does not report its eviction policy, so eviction cannot be detected"
 	case !p.EvictionUnknown:
-		return "is behind a proxy that hides its process, so Config.Strict cannot detect a failover"
+		return "is behind a proxy that hides its process, so a failover cannot be detected"
 	}
-	return "is behind a proxy that hides its process and eviction policy, so Config.Strict cannot detect a failover or eviction"
+	return "is behind a proxy that hides its process and eviction policy, so neither a failover nor eviction can be detected"
 }
 
 // AllowFix returns advice on letting p vote although it hides its identity or eviction policy.
 func AllowFix(r Rules, p node.Peer) string {
 	const allow = "set Config.AllowUnidentified (-allow-unidentified in the commands)"
+	r.Anonymous = true // the advice must suffice once it is followed
 	if r.needsHashTag(p) {
 		return allow + " and " + hashTagFix
 	}
@@ -104,8 +112,8 @@ func AllowFix(r Rules, p node.Peer) string {
 
 const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}: (that renames the keys, so stop all clients first)"
 
-// EvictionFix explains how to stop p from evicting keys.
-func EvictionFix(p node.Peer) string {
+// evictionFix explains how to stop p from evicting keys.
+func evictionFix(p node.Peer) string {
 	if p.Eviction == "eviction" { // Dragonfly's only such policy
 		return "start Dragonfly without --cache_mode"
 	}
@@ -113,15 +121,9 @@ func EvictionFix(p node.Peer) string {
 }
 
 // ClusterFix explains how to use a cluster as a node.
-func ClusterFix(r Rules) string {
-	const shards = "use a redis+cluster:// URL with shards=3, or a cluster client with Open or FromShards"
-	if r.mode().AllowsFailover() {
-		return shards
-	}
-	return shards + ", and Config.Strict" + rediserr.OrBestEffort
-}
+const ClusterFix = "use a redis+cluster:// URL with shards=3, or a cluster client with Open or FromShards"
 
-// IsOutdated reports whether a server is too old for Rules.Strict. Earlier versions
+// IsOutdated reports whether a server is too old to fail over safely, and for Rules.Strict. Earlier versions
 // do not report their time in INFO, or ignore min-replicas-to-write in scripts, so
 // that an isolated master keeps renewing leases.
 func IsOutdated(version string) bool {

@@ -91,15 +91,26 @@ func IsShortened(found node.Marker) bool {
 	return m.isShortened(found.TTL)
 }
 
-// ErrShortMarker bars a node that shortens the TTL of a marker.
-var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
-	"so Config.Strict cannot detect a loss of data: use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort}
+// ShortMarkerError returns the error that bars p because it shortens the TTL of a marker.
+func (r Rules) ShortMarkerError(p node.Peer) error {
+	return &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
+		"so a loss of data cannot be detected: " + r.ShortMarkerFix(p)}
+}
 
-// CheckWritten returns [ErrShortMarker] if a node has stored the new marker next with a shorter TTL
+// ShortMarkerFix returns the advice for a server p that shortens the TTL of a marker.
+func (r Rules) ShortMarkerFix(p node.Peer) string {
+	fix := "use another server" + rediserr.SeeMoving
+	if r.Strict && p.RunID == "" {
+		fix += ", or unset Strict"
+	}
+	return fix + rediserr.OrBestEffort
+}
+
+// CheckWritten returns a [*BarredError] if the server p has stored the new marker next with a shorter TTL
 // than requested. found is the marker that the node reported right after the write.
-func CheckWritten(next, found node.Marker) error {
+func (r Rules) CheckWritten(p node.Peer, next, found node.Marker) error {
 	if next.TTL != 0 && found.Value == next.Value && markerAge(next.TTL, found.TTL) > uptimeTolerance {
-		return ErrShortMarker
+		return r.ShortMarkerError(p)
 	}
 	return nil
 }
@@ -157,23 +168,15 @@ func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker,
 }
 
 // PlanInit returns the marker to write on each node that has none, and the zero Marker for the
-// others. peers and found describe all nodes. The markers impose a quarantine unless every node has
-// no marker, was never a replica, and is known to have started within [Rules.Quarantine]. errs holds
-// a [*BarredError] for each node whose marker this client must not use.
+// others. peers and found describe all nodes. The markers always impose a quarantine: a node that
+// has just lost its locks looks like a new one. errs holds a [*BarredError] for each node whose
+// marker this client must not use.
 func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
-	var quarantineLength time.Duration
-	for i, p := range peers {
-		started := p.Uptime >= 0 && p.Uptime < r.Quarantine()
-		started = started && knowsUptime(p)
-		if found[i].Value != "" || !started || p.ReplicationID != "" {
-			quarantineLength = r.Quarantine()
-		}
-	}
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {
 		_, errs[i] = readMarker(found[i], len(peers))
-		if found[i].Value == "" {
-			next[i] = newMarker(p, quarantineLength, len(peers))
+		if found[i].Value == "" && r.NeedsMarker(p) {
+			next[i] = newMarker(p, r.Quarantine(), len(peers))
 		}
 	}
 	return next, errs
@@ -189,6 +192,8 @@ func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []no
 		switch m, err := readMarker(found[i], len(peers)); {
 		case err != nil:
 			errs[i] = err
+		case !r.NeedsMarker(p):
+			continue
 		case !r.vouchesFor(m, found[i].TTL, p):
 			next[i] = newMarker(p, 0, len(peers))
 		case m.quarantineLength != 0 && markerAge(m.id, found[i].TTL) < max(m.quarantineLength, r.Quarantine()):

@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Under Rules.Strict, a client reads a node's marker when it connects, and probes
+// A client reads a node's marker when it connects, and probes
 // the marker's TTL after every batch that can grant. Commands on a connection run
 // in order. An operation that runs after a loss of keys is therefore followed by a
 // probe that misses the old marker, and its grant does not count.

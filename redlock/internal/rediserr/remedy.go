@@ -160,7 +160,7 @@ func commandNames(commands []string) string {
 }
 
 // OrBestEffort is a suffix that offers Config.BestEffort as an alternative. It follows advice to set
-// Config.Strict or Config.AllowUnidentified, or to change a server so that they accept it.
+// Config.AllowUnidentified, or to change a server so that it may vote.
 const OrBestEffort = "; or, if a rare second holder does no harm, set Config.BestEffort (-best-effort) instead"
 
 // SeeMoving is a suffix that links to the manual. It follows advice to use a new server, because

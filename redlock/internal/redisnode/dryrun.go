@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/reason"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -100,7 +99,7 @@ func canTryScripts(f *node.Facts, fenced bool) bool {
 // key, and records failures in f.
 func (c *redisConn) tryScripts(ctx context.Context, key string, fenced bool, known rejections, f *node.Facts) error {
 	runs := lockDryRuns(key, fenced)
-	if c.mode == lockmode.Strict {
+	if c.marked {
 		runs = append(runs, dryRun{"marker", markerSource, []string{key}, []any{""}, [][]any{{"", dryToken, dryTTL}}})
 	}
 	if c.flagKey != "" {

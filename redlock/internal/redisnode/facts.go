@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -51,8 +50,8 @@ func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock,
 // settings lists the parameters to read with CONFIG GET.
 var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"}
 
-// strictSettings lists the parameters to read in addition with Config.Strict.
-var strictSettings = []string{"min-replicas-max-lag", "cluster-node-timeout"}
+// failoverSettings lists the parameters to read in addition on a server with a marker.
+var failoverSettings = []string{"min-replicas-max-lag", "cluster-node-timeout"}
 
 // coverageSetting is read in addition on a shard.
 const coverageSetting = "cluster-require-full-coverage"
@@ -66,14 +65,14 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 		cluster = pipe.ClusterInfo(ctx)
 	}
 	var section *redis.StringCmd
-	if c.peer.ID == 0 && c.peer.RunID != "" && c.mode != lockmode.BestEffort { // as behind Codis
+	if c.peer.ID == 0 && c.peer.RunID != "" && !c.bestEffort { // as behind Codis
 		section = pipe.Info(ctx, "replication")
 	}
 	config := make(map[string]*redis.MapStringStringCmd)
 	if !known.has("config|get") {
 		names := settings
-		if c.mode == lockmode.Strict {
-			names = slices.Concat(settings, strictSettings)
+		if c.marked {
+			names = slices.Concat(settings, failoverSettings)
 		}
 		if c.keys.IsShard() {
 			names = slices.Concat(names, []string{coverageSetting})
@@ -149,7 +148,7 @@ func (c *redisConn) parseClusterInfo(ctx context.Context, reply string) (map[str
 // all its replicas. It needs CLUSTER NODES, because the other members may be masters without slots.
 func (c *redisConn) queryAbsentReplicas(ctx context.Context, f *node.Facts) error {
 	unclear := f.ClusterShards == 1 && f.ClusterNodes > 1 && f.Replicas == 0 && !c.peer.Replica
-	if !unclear || c.mode != lockmode.Strict {
+	if !unclear || !c.marked {
 		return nil
 	}
 	members, err := c.conn.ClusterNodes(ctx).Result()

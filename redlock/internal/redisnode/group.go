@@ -21,7 +21,7 @@ const failoverAddr = "FailoverClient"
 type group struct {
 	name        string // the node's name; if empty, it is named after its address
 	fromURL     bool   // the node was created from a URL, not from the application's client
-	failsOver   bool   // the master can be replaced, so the Locker's mode must allow failover
+	failsOver   bool   // the master can be replaced
 	needsTag    bool   // Config.KeyPrefix needs a hash tag, to keep all keys in one hash slot
 	unsupported error  // why the node can never be used, or nil
 	loginFix    string // advice for authentication errors: where the master's credentials belong

@@ -14,14 +14,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A host name can move to a new server while the old one stays up. New processes then lock on the new
-// server, so running ones must follow. With Config.Strict or Config.BestEffort, a lane's connection
+// server, so running ones must follow. A lane's connection
 // therefore repeats the DNS lookup, and ends once the name leads to another master. The lane then
 // reconnects as after any failover, and Fair's subscription follows the lane.
 //
@@ -108,9 +107,6 @@ type hostWatch struct {
 
 // newHostWatch adds a watch to c, whose dialer t has traced. It returns nil if c needs none.
 func (n *redisNode) newHostWatch(c *redisConn, t *dialTrace) *hostWatch {
-	if !n.mode.AllowsFailover() {
-		return nil
-	}
 	remote := remoteAddr(c.socket)
 	host, listed := t.findHost(c.addr, remote)
 	if host == "" {
@@ -230,13 +226,13 @@ var retireSource string
 // closeAfterMove ends a connection whose host name has moved, after the replies to earlier pipelines.
 // It sets the replies of the unsent batch to Unknown, and returns the connection's error.
 //
-// With Config.Strict, it also invalidates the marker of a server that was replaced. That stops the
+// It also invalidates any marker on a server that was replaced. That stops the
 // grants to processes that have not moved yet, and makes even a new process quarantine the server if
 // the name moves back. It does not wait for that reply: the old server may hang, and a failure
 // changes nothing.
 func (c *redisConn) closeAfterMove(moved *movedError, batch []*node.Op) error {
 	c.roundTrip(func(b []byte) []byte {
-		if c.mode == lockmode.Strict && moved.replaced {
+		if c.marked && moved.replaced {
 			b = appendCommand(b, "eval", retireSource, "1", c.keys.slotKey())
 		}
 		return b

@@ -19,7 +19,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"

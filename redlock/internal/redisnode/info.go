@@ -75,6 +75,9 @@ func isProxied(info map[string]string) bool {
 	return info["maxmemory"] == "" || info["role"] == ""
 }
 
+// needsReplicas reports whether min-replicas-to-write is in effect. It is not if min-replicas-max-lag is 0.
+func needsReplicas(info map[string]string) bool { return info["min_slaves_good_slaves"] != "" }
+
 // isClusterMode reports whether info comes from a node in cluster mode. Redis
 // sets both fields checked here; Valkey renames redis_mode to server_mode.
 func isClusterMode(info map[string]string) bool {
@@ -127,7 +130,7 @@ func readInfo(f *node.Facts, info map[string]string) {
 	}
 	f.Cluster = isClusterMode(info)
 	f.Replicas, _ = strconv.Atoi(info["connected_slaves"])
-	f.NeedsReplicas = info["min_slaves_good_slaves"] != ""
+	f.NeedsReplicas = needsReplicas(info)
 	f.MaxMemory, _ = strconv.ParseInt(info["maxmemory"], 10, 64)
 	f.MaxMemoryPolicy = info["maxmemory_policy"]
 	f.Persistence.LastSave = info["rdb_last_bgsave_status"]

@@ -10,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )

@@ -10,7 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/lockmode"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )

@@ -28,12 +28,9 @@ func (s Settings) lockConfig() (redlock.Config, error) {
 		return cfg, fmt.Errorf("-locks: %w", err)
 	}
 	clusters := 0
-	for i, addr := range addrs {
+	for _, addr := range addrs {
 		if !addr.IsGroup() {
 			continue
-		}
-		if !s.Strict {
-			return cfg, fmt.Errorf("-locks: URL %d of %d is a Sentinel group or a Cluster: add -strict, or a failover can give a lock two holders", i+1, len(addrs))
 		}
 		cfg.MaxTTL = groupMaxTTL
 		if addr.Cluster != nil && !addr.Sharded {

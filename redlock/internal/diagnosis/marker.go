@@ -5,24 +5,23 @@ import (
 
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // errNeedsMarker means that a node has no valid marker, so the next client to connect will write
 // one.
-var errNeedsMarker = errors.New("has no valid marker key, so Config.Strict quarantines it from the first contact by a client")
+var errNeedsMarker = errors.New("has no valid marker key, so it is quarantined from the first contact by a client")
 
-// admitMarker applies the rules of Config.Strict to the marker of node i, as a new
+// admitMarker judges the marker of node i, as a new
 // client would. It returns an error if that client could not accept the marker.
-func admitMarker(voters *protocol.Voters, i int, a Answer) error {
+func (r Rules) admitMarker(voters *protocol.Voters, i int, a Answer) error {
 	p := a.peer()
 	next, err := voters.PlanMarker(i, p, a.Marker)
 	switch {
 	case err != nil:
 		return err
 	case next.TTL != 0 && shortensTTLs(a.Facts):
-		return protocol.ErrShortMarker
+		return r.ShortMarkerError(p)
 	case next.TTL != 0:
 		return errNeedsMarker
 	}
@@ -34,7 +33,7 @@ func admitMarker(voters *protocol.Voters, i int, a Answer) error {
 // nil. admitErr is the node's result from admitAll.
 func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 	switch {
-	case !r.Strict:
+	case !r.NeedsMarker(a.Peer):
 		return nil
 	case a.MarkerID != 0 && (a.MarkerID != protocol.MarkerID(a.Marker) || admitErr == errNeedsMarker):
 		q := &node.QuarantineError{For: r.Quarantine(), MaxTTL: r.MaxTTL}
@@ -52,7 +51,7 @@ func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 	}
 	fix := r.UnusedFix()
 	if protocol.IsShortened(a.Marker) {
-		fix += "; if the server shortens the TTL of the next marker too, use another server" + rediserr.SeeMoving + ", or unset Strict" + rediserr.OrBestEffort
+		fix += "; if the server shortens the TTL of the next marker too, " + r.ShortMarkerFix(a.Peer)
 	}
 	return &exclusion{why: admitErr.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }
