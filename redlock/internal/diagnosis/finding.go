@@ -156,14 +156,17 @@ func (r Rules) checkPersistence(a Answer, add addFunc) {
 	}
 }
 
-// checkNodeSet adds the findings about the node set as a whole and about the local clock.
-func (r Rules) checkNodeSet(report *audit.Report, clock node.ClockFacts) {
+// checkNodeSet adds the findings about the node set as a whole and about the local clock. unused
+// counts the nodes that only await their first client.
+func (r Rules) checkNodeSet(report *audit.Report, unused int, clock node.ClockFacts) {
 	add := func(s audit.Severity, format string, args ...any) {
 		report.Findings = append(report.Findings, audit.Finding{Severity: s, Text: fmt.Sprintf(format, args...)})
 	}
 	n := len(report.Nodes)
-	if !report.QuorumMayVote {
+	if report.Voters+unused < report.Quorum {
 		add(audit.Problem, "%d of %d nodes may vote and %d are needed: no lock can be acquired", report.Voters, n, report.Quorum)
+	} else if !report.QuorumMayVote {
+		add(audit.Note, "the first client with this key prefix will wait %v for its first lock", r.Quarantine())
 	}
 	r.checkShards(report.Nodes, add)
 	switch {

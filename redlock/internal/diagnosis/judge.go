@@ -81,7 +81,7 @@ func Judge(answers []Answer, r Rules) *audit.Report {
 			clocks = append(clocks, *a.Facts.Clock)
 		}
 	}
-	nth := 0
+	nth, unused := 0, 0
 	admitErrs := r.admitAll(answers)
 	for i, a := range answers {
 		n := audit.NodeReport{Node: a.Node, Votes: true, Facts: a.Facts}
@@ -91,7 +91,12 @@ func Judge(answers []Answer, r Rules) *audit.Report {
 		if b := r.findExclusion(a, admitErrs[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
 			n.QuarantineCause, n.NeedsMarker = b.cause, b.needsMarker
-			add(audit.Problem, "%s", b.text())
+			severity := audit.Problem
+			if b.needsMarker && r.toleratesFirstWait(a) {
+				severity = audit.Note
+				unused++
+			}
+			add(severity, "%s", b.text())
 		}
 		if f := a.Facts; f != nil {
 			if protocol.IsDistinctive(f.RunID) {
@@ -113,7 +118,7 @@ func Judge(answers []Answer, r Rules) *audit.Report {
 		report.Nodes = append(report.Nodes, n)
 	}
 	report.QuorumMayVote = report.Voters >= report.Quorum
-	r.checkNodeSet(report, offsetFromMedian(clocks, 0))
+	r.checkNodeSet(report, unused, offsetFromMedian(clocks, 0))
 	slices.SortStableFunc(report.Findings, func(a, b audit.Finding) int {
 		order := []audit.Severity{audit.Problem, audit.Warning, audit.Note}
 		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"errors"
+	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -54,6 +55,12 @@ func (r Rules) markerExclusion(a Answer, admitErr error) *exclusion {
 		fix += "; if the server shortens the TTL of the next marker too, " + r.ShortMarkerFix(a.Peer)
 	}
 	return &exclusion{why: admitErr.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
+}
+
+// toleratesFirstWait reports whether it is only a note that the node awaits its first marker. That is
+// so if the first client's wait is short, and that client is not the one that is auditing.
+func (r Rules) toleratesFirstWait(a Answer) bool {
+	return !r.Strict && r.Quarantine() <= time.Minute && a.Standing == nil && !protocol.IsShortened(a.Marker)
 }
 
 // checkMaxTTL adds a note if a client with a longer MaxTTL wrote the node's marker. It is
