@@ -31,6 +31,7 @@ type Idler interface {
 // Traits holds what a connection knows of its server beyond node.Peer.
 type Traits struct {
 	NeedsReplicas bool // it rejects writes while too few replicas are connected (min-replicas-to-write)
+	WritesAlone   bool // it can be replaced, and only NeedsReplicas would stop its writes in a partition
 }
 
 // A Describer is a node.Conn that knows its server's Traits.

@@ -36,6 +36,7 @@ const (
 	UnknownMarker // the marker key has an unknown format
 	Unverifiable  // the node may fail over or evict without reporting it
 	Sharded       // one marker may not cover all keys
+	Replaceable   // the node may keep granting locks after a replica has replaced it
 	ShortMarker   // the node shortens the marker's TTL
 )
 
@@ -74,6 +75,10 @@ func (r Rules) checkVoter(p node.Peer, t optional.Traits) error {
 	case !r.Anonymous && (p.Proxied || p.EvictionUnknown):
 		return &BarredError{Bar: Unverifiable, why: "it " + describeUnreported(p) + ", and two clients could hold the same lock: " +
 			"use another server" + rediserr.SeeMoving + " or, to accept that, " + AllowFix(r, p) + rediserr.OrBestEffort}
+	case t.WritesAlone && !t.NeedsReplicas && !r.Anonymous:
+		return &BarredError{Bar: Replaceable, why: "it lacks min-replicas-to-write, so it would keep granting locks after a replica has replaced it: " +
+			ReplicasFirst + ", and then set min-replicas-to-write 1 on every server, with min-replicas-max-lag above 0; " +
+			"if the provider forbids that, " + AllowFix(r, p) + " to accept the risk" + rediserr.OrBestEffort}
 	case r.needsHashTag(p):
 		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and its marker key covers only one: " + hashTagFix}
 	}
@@ -109,6 +114,9 @@ func AllowFix(r Rules, p node.Peer) string {
 	}
 	return allow
 }
+
+// ReplicasFirst precedes the advice to set min-replicas-to-write, which takes effect at once.
+const ReplicasFirst = "connect two replicas first, because a master without one will reject all writes"
 
 const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}: (that renames the keys, so stop all clients first)"
 
