@@ -32,6 +32,7 @@ type Idler interface {
 type Traits struct {
 	NeedsReplicas bool // it rejects writes while too few replicas are connected (min-replicas-to-write)
 	WritesAlone   bool // it can be replaced, and only NeedsReplicas would stop its writes in a partition
+	Upstash       bool // it is Upstash, on which the last of two concurrent writes wins
 }
 
 // A Describer is a node.Conn that knows its server's Traits.

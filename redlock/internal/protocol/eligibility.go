@@ -37,6 +37,7 @@ const (
 	Unverifiable  // the node may fail over or evict without reporting it
 	Sharded       // one marker may not cover all keys
 	Replaceable   // the node may keep granting locks after a replica has replaced it
+	Inconsistent  // the node can grant a key to two clients without any fault
 	ShortMarker   // the node shortens the marker's TTL
 )
 
@@ -58,6 +59,9 @@ func (r Rules) checkVoter(p node.Peer, t optional.Traits) error {
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
 	case r.BestEffort:
 		return nil // it accepts the remaining risks
+	case t.Upstash:
+		return &BarredError{Bar: Inconsistent, why: "it is Upstash, where the last write wins, so two clients can get the same lock without any fault: " +
+			"use another server" + rediserr.SeeMoving}
 	case outdated && replicated:
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and a server in a Cluster, behind Sentinel or with min-replicas-to-write needs 6.2.7 or later: " +
 			"upgrade the server if you can, or use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}
