@@ -17,8 +17,9 @@ import (
 // Locks bypass the client's hooks and any wrapper's methods. If those add a prefix to keys,
 // set it as KeyPrefix, or the Locker does not exclude code that locks through the client.
 //
-// A Cluster of one shard also accepts plain clients, which exclude cluster clients only if
-// the prefix has a hash tag. Adding one renames the keys, so stop all clients first.
+// A Cluster of one shard also accepts plain clients, which use other keys unless the prefix
+// has a hash tag. Whichever kind of client comes second is therefore refused. With
+// [Config.BestEffort], both get the lock.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
 	if redisnode.IsCluster(client) && !keyname.HasHashTag(cfg.KeyPrefix) {
 		return New(FromShards(client), cfg)

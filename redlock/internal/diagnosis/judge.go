@@ -49,7 +49,9 @@ type Answer struct {
 
 	// Marker is the node's marker key. It is not read on a node that Config.AllowUnidentified exempts.
 	Marker node.Marker
-	// MarkerErr is the node's error reply, if it refused to read the marker.
+	// Claims holds the contents of the keys that a plain client claims on a Cluster of one member.
+	Claims []node.Marker
+	// MarkerErr is the node's error reply, if it refused to read the marker or the claims.
 	MarkerErr error
 	// MarkerID identifies the marker that the Locker last accepted for the node.
 	// It is zero if there is none.

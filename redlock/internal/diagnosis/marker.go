@@ -16,6 +16,9 @@ var errNeedsMarker = errors.New("has no valid marker key, so it is quarantined f
 // admitMarker judges the marker of node i, as a new
 // client would. It returns an error if that client could not accept the marker.
 func (r Rules) admitMarker(voters *protocol.Voters, i int, a Answer) error {
+	if err := r.CheckClaims(a.Claims); err != nil {
+		return err
+	}
 	p := a.peer()
 	next, err := voters.PlanMarker(i, p, a.Marker)
 	switch {

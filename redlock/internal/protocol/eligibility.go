@@ -33,6 +33,7 @@ const (
 	Evicting      // the node can evict keys
 	Outdated      // the server is too old
 	NodeCount     // other clients list an incompatible number of nodes
+	OtherKind     // other clients of a Cluster with one member name their locks differently
 	UnknownMarker // the marker key has an unknown format
 	Unverifiable  // the node may fail over or evict without reporting it
 	Sharded       // one marker may not cover all keys

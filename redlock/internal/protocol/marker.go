@@ -117,7 +117,10 @@ func (r Rules) CheckWritten(p node.Peer, next, found node.Marker) error {
 
 // readMarker parses found for a client with the given number of nodes. It returns
 // a *BarredError if that client must not use the node.
-func readMarker(found node.Marker, nodes int) (marker, error) {
+func (r Rules) readMarker(found node.Marker, nodes int) (marker, error) {
+	if found.Value == PlainClaim.Value {
+		return marker{}, r.otherKindError("plain", "cluster")
+	}
 	m, err := parseMarker(found.Value)
 	if m.id != 0 && quorum.Majority(nodes)+quorum.Majority(m.nodes) <= max(nodes, m.nodes) {
 		return m, &BarredError{Bar: NodeCount, why: fmt.Sprintf("other clients use it in a set of %d nodes, and this client lists %d, "+
@@ -148,7 +151,7 @@ func (r Rules) vouchesFor(m marker, ttl int64, p node.Peer) bool {
 // client must not use the node.
 func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker, error) {
 	nodes := len(v.nodes)
-	m, err := readMarker(found, nodes)
+	m, err := v.rules.readMarker(found, nodes)
 	known := v.MarkerID(i)
 	switch {
 	case err != nil:
@@ -174,7 +177,7 @@ func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker,
 func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {
-		_, errs[i] = readMarker(found[i], len(peers))
+		_, errs[i] = r.readMarker(found[i], len(peers))
 		if found[i].Value == "" && r.NeedsMarker(p) {
 			next[i] = newMarker(p, r.Quarantine(), len(peers))
 		}
@@ -189,7 +192,7 @@ func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Mar
 func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
 	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
 	for i, p := range peers {
-		switch m, err := readMarker(found[i], len(peers)); {
+		switch m, err := r.readMarker(found[i], len(peers)); {
 		case err != nil:
 			errs[i] = err
 		case !r.NeedsMarker(p):
