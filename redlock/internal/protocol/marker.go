@@ -170,39 +170,29 @@ func (v *Voters) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker,
 	return node.Marker{}, nil
 }
 
-// PlanInit returns the marker to write on each node that has none, and the zero Marker for the
-// others. peers and found describe all nodes. The markers always impose a quarantine: a node that
-// has just lost its locks looks like a new one. errs holds a [*BarredError] for each node whose
-// marker this client must not use.
-func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
-	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
-	for i, p := range peers {
-		_, errs[i] = r.readMarker(found[i], len(peers))
-		if found[i].Value == "" && r.NeedsMarker(p) {
-			next[i] = newMarker(p, r.Quarantine(), len(peers))
-		}
+// PlanInit returns the marker to write on the server p of a set of the given size, or the zero Marker
+// if found shows that it has one. The marker always imposes a quarantine: a node that has just lost its
+// locks looks like a new one. The error is a [*BarredError] if this client must not use found.
+func (r Rules) PlanInit(p node.Peer, found node.Marker, nodes int) (node.Marker, error) {
+	_, err := r.readMarker(found, nodes)
+	if found.Value != "" || !r.NeedsMarker(p) {
+		return node.Marker{}, err
 	}
-	return next, errs
+	return newMarker(p, r.Quarantine(), nodes), nil
 }
 
-// PlanInitUnused returns the marker to write on each node, or the zero Marker, so that none is
-// quarantined. No client may hold a lock on the nodes. It replaces markers that are missing or that
-// PlanMarker would not trust, as after a restart. A valid marker keeps its ID and TTL, because
-// running clients would take new ones for data loss. errs is as for [Rules.PlanInit].
-func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
-	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
-	for i, p := range peers {
-		switch m, err := r.readMarker(found[i], len(peers)); {
-		case err != nil:
-			errs[i] = err
-		case !r.NeedsMarker(p):
-			continue
-		case !r.vouchesFor(m, found[i].TTL, p):
-			next[i] = newMarker(p, 0, len(peers))
-		case m.quarantineLength != 0 && markerAge(m.id, found[i].TTL) < max(m.quarantineLength, r.Quarantine()):
-			m.quarantineLength = 0
-			next[i] = node.Marker{Value: m.String()}
-		}
+// PlanInitUnused is like [Rules.PlanInit], but leaves the node without a quarantine. No client may hold
+// a lock on it. It replaces a marker that PlanMarker would not trust, as after a restart. A valid marker
+// keeps its ID and TTL, because running clients would take new ones for data loss.
+func (r Rules) PlanInitUnused(p node.Peer, found node.Marker, nodes int) (node.Marker, error) {
+	switch m, err := r.readMarker(found, nodes); {
+	case err != nil || !r.NeedsMarker(p):
+		return node.Marker{}, err
+	case !r.vouchesFor(m, found.TTL, p):
+		return newMarker(p, 0, nodes), nil
+	case m.quarantineLength != 0 && markerAge(m.id, found.TTL) < max(m.quarantineLength, r.Quarantine()):
+		m.quarantineLength = 0
+		return node.Marker{Value: m.String()}, nil
 	}
-	return next, errs
+	return node.Marker{}, nil
 }
