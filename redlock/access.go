@@ -14,6 +14,7 @@ import (
 func init() {
 	lockaccess.Wrap = func(l any) any { return lockaccess.Access[*Locker](access{l.(*Locker)}) }
 	lockaccess.LeavesNoQuorum = func(e any) bool { return e.(QuarantineEvent).noQuorum }
+	lockaccess.MarkFresh = func(ctx context.Context, nodes []Node, cfg any) { markFresh(ctx, nodes, cfg.(Config)) }
 }
 
 // access gives package jobs a Locker's internals. [lockaccess.Access] documents its methods.

@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobcall"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Wrap implements To. Package redlock sets it.
@@ -17,6 +18,11 @@ var Wrap func(locker any) any
 // LeavesNoQuorum reports whether too few other nodes could vote at the time of event, which
 // must be a redlock.QuarantineEvent. Package redlock sets it.
 var LeavesNoQuorum func(event any) bool
+
+// MarkFresh is like redlock.InitUnused for a key prefix that has never been used. It skips the nodes
+// that it cannot mark, and leaves it to an audit or a Locker to say why. cfg must be a
+// redlock.Config. Package redlock sets it.
+var MarkFresh func(ctx context.Context, nodes []node.Node, cfg any)
 
 // To returns the internals of locker, which must be a *redlock.Locker.
 func To[L any](locker L) Access[L] { return Wrap(locker).(Access[L]) }
