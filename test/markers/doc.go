@@ -1,8 +1,8 @@
-// Package strict tests Config.Strict, Init and Audit of package redlock on real
+// Package markers tests Config.Strict, Init and Audit of package redlock on real
 // servers, through the public API. It has no code of its own.
 //
-//	go test ./test/strict
-//	REDIS_SERVER=/path/to/valkey-server go test ./test/strict
+//	go test ./test/markers
+//	REDIS_SERVER=/path/to/valkey-server go test ./test/markers
 //
 // The tests cover the faults that Strict detects and those that it does not, the
 // operating procedures, faults at each position in a batch, and the commands that
@@ -11,4 +11,4 @@
 //
 // Most tests wait for a lease or a quarantine to end, so -parallel defaults to 40
 // here. With -short, only the tests that wait briefly run.
-package strict
+package markers
