@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -224,6 +225,36 @@ func TestContractScriptErrors(t *testing.T) {
 		}
 		admin.ask(t, state.end)
 		state.fault(false)
+	}
+}
+
+// TestContractMarker runs marker.lua on a real server, and its Go version on the fake.
+func TestContractMarker(t *testing.T) {
+	lua, err := os.ReadFile("../../../redlock/internal/redisnode/marker.lua")
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr, admin := startReal(t, "plain")
+	is := infoFields(t, admin)
+	fake := New(Options{Version: is["redis_version"], Valkey: is["valkey_version"]})
+	defer fake.Close()
+	ours, theirs := connect(t, fake), dialReal(t, addr)
+	swap := func(key, old, next, ttl string) []string {
+		return []string{"EVAL", string(lua), "1", key, old, next, ttl}
+	}
+	// The TTL is above 2,000 years. Its last seven digits, nearly three hours, depend on the time.
+	const ttl, marker = "70000009999999", "1 70000009999999 run - 32000 3"
+	elapsed := regexp.MustCompile(`(:7000000)\d{7}`)
+	for _, step := range [][]string{
+		swap("m", "", "", "0"), swap("m", "other", marker, ttl), swap("m", "", marker, ttl), swap("m", "", marker, ttl),
+		{"PTTL", "m"}, swap("m", marker, "", "0"), swap("m", marker, "next", "0"), swap("m", "", "plain", ttl), {"GET", "m"},
+		swap("lasting", "", "v", "0"), swap("lasting", "v", "w", ttl),
+		{"SET", "empty", ""}, swap("empty", "", marker, ttl), {"LPUSH", "list", "v"}, swap("list", "", marker, ttl), swap("list", "?", marker, ttl),
+	} {
+		got, want := ours.askArgs(t, step...), theirs.askArgs(t, step...)
+		if elapsed.ReplaceAllString(got, "$1") != elapsed.ReplaceAllString(want, "$1") {
+			t.Errorf("%.40q\n fake %s\n real %s", step, got, want)
+		}
 	}
 }
 

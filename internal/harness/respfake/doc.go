@@ -10,7 +10,8 @@
 // Replies, error messages and key expiry match Redis; contract tests compare
 // them with a real server. Only the commands needed for locking are
 // implemented. The server does not run Lua: tests register a Go implementation
-// of each script with [Server.Script].
+// of each script with [Server.Script]. Only the marker's is built in; see
+// [Server.Provision].
 //
 // Like Redis, the server handles all connections in one event loop. Each
 // request runs atomically, and requests on a connection run in order. The

@@ -169,7 +169,7 @@ func (s *Server) Restart(keepData bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cut(time.Now())
-	s.hung = false
+	s.hung, s.provisions = false, false
 	s.boot(keepData)
 }
 

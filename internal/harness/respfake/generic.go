@@ -134,6 +134,7 @@ func flushAll(x *call) any {
 		return errSyntax
 	}
 	x.srv.flush()
+	x.srv.provisions = false
 	return statusOK
 }
 

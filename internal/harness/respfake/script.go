@@ -16,6 +16,7 @@ type Script func(tx *Tx, keys, argv []string) any
 // EVALSHA fails with NOSCRIPT until a client loads the script with EVAL or
 // SCRIPT LOAD. An unregistered script can be loaded, but running it fails, unless
 // its first line is "-- dry run": such a script changes nothing and returns 0.
+// Redlock's marker script is built in.
 func (s *Server) Script(lua string, fn Script) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -30,6 +31,9 @@ func digest(lua string) string {
 func eval(x *call) any {
 	if strings.HasPrefix(x.args[0], "-- dry run\n") {
 		x.srv.scripts[digest(x.args[0])] = func(*Tx, []string, []string) any { return 0 }
+	}
+	if strings.HasPrefix(x.args[0], markerHeading) {
+		x.srv.scripts[digest(x.args[0])] = x.srv.swapMarker
 	}
 	return x.runScript(digest(x.args[0]), true)
 }

@@ -48,6 +48,9 @@ type Server struct {
 	info     info
 	journal  []Entry
 	faults
+
+	provisions bool            // see Provision
+	marked     map[string]bool // keys at which a marker has ever been written
 }
 
 // databases is the number of databases, the same as the Redis default.
@@ -89,6 +92,7 @@ func New(opt Options) *Server {
 		done:     make(chan struct{}),
 		scripts:  make(map[string]Script),
 		sessions: make(map[int64]*session),
+		marked:   make(map[string]bool),
 	}
 	if _, err := fmt.Sscanf(opt.Version, "%d.%d", &s.major, &s.minor); err != nil {
 		panic(fmt.Sprintf("respfake: invalid version %q: %v", opt.Version, err))

@@ -3,22 +3,26 @@ package batchtest
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // FakeServer returns an in-memory Redis server with Go versions of the lock
-// scripts, for use in a synctest bubble. It is closed when the test ends. source
+// scripts, for use in a synctest bubble. It votes at once, and is closed when the test ends. source
 // returns the Lua source for each kind of operation. It is a parameter because
 // the tests of package redisnode import this package.
 func FakeServer(t testing.TB, o respfake.Options, source func(node.OpKind) string) *respfake.Server {
 	s := respfake.New(o)
 	t.Cleanup(s.Close)
-	s.SetInfo("uptime_in_seconds", "1000000") // long enough not to be quarantined
+	s.SetInfo("uptime_in_seconds", "1000000")
+	s.Provision(true)
 	s.Script(source(node.OpAcquire), acquireInGo)
 	s.Script(source(node.OpStamp), stampInGo)
 	s.Script(source(node.OpRelease), releaseInGo)
@@ -49,10 +53,10 @@ func FlushScripts(t testing.TB, servers ...*respfake.Server) {
 	}
 }
 
-// KeysOn returns the keys in database 0 of s.
+// KeysOn returns the keys in database 0 of s, except markers.
 func KeysOn(s *respfake.Server) (keys []string) {
 	s.Do(0, func(tx *respfake.Tx) { keys = tx.Keys() })
-	return keys
+	return slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, keyname.Marker) })
 }
 
 // TokenOn returns the value of key on s, or "" if there is none.
