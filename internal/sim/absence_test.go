@@ -13,7 +13,7 @@ func TestSwarmAbsence(t *testing.T) {
 	}
 }
 
-// drawAbsence returns a plan with Strict in which the last client is halted or cut off
+// drawAbsence returns a plan in which the last client is halted or cut off
 // while a majority loses its data. It returns before or after the quarantine has ended.
 func drawAbsence(seed uint64) Plan {
 	p, d := Draw(seed), dice(mix(seed)).on(forAbsence)
@@ -21,7 +21,7 @@ func drawAbsence(seed uint64) Plan {
 	p.MaxTTL, p.MaxHold, p.Timeout = p.TTL+pick(&d, 0, 0, d.between(0, p.TTL)), 0, 0
 	p.Weather = drawWeather(&d, p.nodeTimeout(p.TTL))
 	p.makeStrict(&d)
-	p.Marked, p.Initialized, p.Keys, p.Workers = true, false, 1, 1
+	p.Unmarked, p.Initialized, p.Keys, p.Workers = false, false, 1, 1
 	p.Skew = pick(&d, 0, min(p.Skew, firstTolerance/2), p.Skew)
 
 	quarantine := p.quarantine()

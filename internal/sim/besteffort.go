@@ -17,16 +17,11 @@ type extendReply struct {
 	denied   bool
 }
 
-// observeExtends records that the client is sending r. Any use of the marker is a
-// violation.
+// observeExtends records that the client is sending r.
 func (j *judge) observeExtends(r *request) {
-	l := r.conn.link
-	if r.marker.key != "" {
-		j.world.violates("%s used the marker of %s with BestEffort", l.client.name, l.node.name)
-	}
 	for i := range r.ops {
 		if op := &r.ops[i]; op.Kind == backend.OpExtend {
-			j.extends[grant{l.node, op.Token}] = extendReply{request: r}
+			j.extends[grant{r.conn.link.node, op.Token}] = extendReply{request: r}
 		}
 	}
 }

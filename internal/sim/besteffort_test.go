@@ -22,7 +22,7 @@ func drawBestEffort(seed uint64) Plan {
 	p := pick(&d, Draw, Draw, Draw, DrawCallers, DrawFair, DrawFair, DrawFair, drawJobs)(seed)
 	hasJobs := p.schedule.hold() > 0
 	p.bestEffort, p.Timely, p.Keeping = true, true, hasJobs || d.chance(0.45)
-	p.Strict, p.Fenced, p.Durable, p.Marked, p.Initialized, p.FirstMaxTTL = false, false, false, false, false, 0
+	p.Fenced, p.Durable, p.Unmarked, p.Initialized, p.FirstMaxTTL = false, false, false, false, 0
 	p.Restores = p.Keeping && !hasJobs && d.chance(0.15)
 	if !p.Mixed && !p.Callers {
 		p.Fair = d.chance(0.3)

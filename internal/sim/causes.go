@@ -16,8 +16,8 @@ const (
 	promoted  incident = "promote"
 	resynced  incident = "resync"
 	leapt     incident = "leap"
-	// rewritten means that, after another incident, the client with Plan.FirstMaxTTL
-	// replaced a valid marker.
+	// rewritten means that the fault "unused" replaced the marker or that, after another
+	// incident, the client with Plan.FirstMaxTTL replaced a valid one.
 	rewritten incident = "rewrite"
 )
 
@@ -26,20 +26,31 @@ const (
 // partitions and faults of clients are never such a cause.
 func (j *judge) checkQuarantine(c *client, e redlock.QuarantineEvent) {
 	w := j.world
-	if w.plan.bestEffort {
-		w.violates("%s quarantined %s without reason: it has BestEffort, and reported %s (%s)", c.name, e.Node, e.Cause, e.Why)
+	l := c.links[slices.IndexFunc(c.links, func(l *link) bool { return l.node.name == e.Node })]
+	if !l.node.keepsMarker() {
+		w.violates("%s quarantined %s without reason: the node needs no marker, and it reported %s (%s)", c.name, e.Node, e.Cause, e.Why)
 		return
 	}
-	l := c.links[slices.IndexFunc(c.links, func(l *link) bool { return l.node.name == e.Node })]
 	o := &l.observer
 	o.finishHandshake()
 	w.count("quarantine " + string(e.Cause))
 	w.narrate("%s quarantines %s: %s", c.name, e.Node, e.Cause)
 	since := l.node.incidents[max(o.explained, o.first.incidents):]
+	if w.plan.misleadsClocks(l) {
+		since = append(slices.Clone(since), leapt)
+	}
 	if !explains(since, e.Cause) && (o.reports > 0 || !l.explainsFirstContact(e.Cause)) {
 		w.violates("%s quarantined %s without reason: it reported %s (%s), and the node's new incidents are %v", c.name, e.Node, e.Cause, e.Why, since)
 	}
 	o.reports, o.explained = o.reports+1, o.start.incidents
+}
+
+// misleadsClocks reports whether a clock at either end of l leaves the drift allowance. The
+// client may then see any number of forward steps.
+func (p *Plan) misleadsClocks(l *link) bool {
+	return slices.ContainsFunc(p.Faults, func(f Fault) bool {
+		return f.Kind == "race" && f.Node == l.node.id || f.Kind == "raced" && f.Client == l.client.place
+	})
 }
 
 // explains reports whether a client that knew a node before the incidents may
@@ -75,7 +86,7 @@ func (l *link) explainsFirstContact(cause redlock.QuarantineCause) bool {
 	case backend.CauseFailover:
 		return young && (had(promoted) || had(resynced))
 	case backend.CauseNewMarker:
-		return young && (!p.Marked && !p.Initialized || had(restarted) || had(flushed) || had(promoted) || had(resynced))
+		return young && (p.Unmarked || had(restarted) || had(flushed) || had(promoted) || had(resynced))
 	}
 	return false
 }

@@ -244,12 +244,9 @@ func (c *client) hooks() *redlock.Trace {
 			f()
 		}
 	}
-	trace := &redlock.Trace{
-		Lost:     func(e redlock.LostEvent) { seen(func() { w.judge.lost(c, e) }) },
-		Extended: func(e redlock.ExtendEvent) { seen(func() { w.judge.extended(c, e) }) },
+	return &redlock.Trace{
+		Lost:        func(e redlock.LostEvent) { seen(func() { w.judge.lost(c, e) }) },
+		Extended:    func(e redlock.ExtendEvent) { seen(func() { w.judge.extended(c, e) }) },
+		Quarantined: func(e redlock.QuarantineEvent) { seen(func() { w.judge.checkQuarantine(c, e) }) },
 	}
-	if w.plan.Strict || w.plan.bestEffort {
-		trace.Quarantined = func(e redlock.QuarantineEvent) { seen(func() { w.judge.checkQuarantine(c, e) }) }
-	}
-	return trace
 }

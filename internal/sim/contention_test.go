@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -175,8 +176,9 @@ func TestCanceledAttemptDoesNotDelayOtherKeys(t *testing.T) {
 }
 
 // lockStep runs three clients that start to acquire one key in the same
-// nanosecond. Each wins its nearest node, so the vote is split.
-func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Result {
+// nanosecond. Each wins its nearest node, so the vote is split. It returns
+// how many of them got the key, and the story.
+func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) (grants int, story string) {
 	t.Helper()
 	script := "timely\nkeeping\nnodes 3\nclients 3\nttl 1s\ndelay 8ms\napart\n" + nodes
 	for c := 1; c <= 3; c++ {
@@ -191,7 +193,8 @@ func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Res
 	for _, v := range r.Violations {
 		t.Error(v)
 	}
-	return r
+	story = strings.Join(r.Story, "\n")
+	return strings.Count(story, "acquire k: ok"), story
 }
 
 // Clients that failed together must not retry together (I7). This test uses the
@@ -199,18 +202,18 @@ func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Res
 func TestClientsInLockstepAllAcquire(t *testing.T) {
 	first, limit := 2*time.Millisecond, 250*time.Millisecond
 	cryptotest.SetGlobalRandom(t, 1) // seeds FullJitter
-	if r := lockStep(t, "terse\n", redlock.FullJitter(first, limit)); r.Grants != 3 {
-		t.Errorf("with jitter: got %d grants, want 3:\n%q", r.Grants, r.Story)
+	if grants, story := lockStep(t, "terse\n", redlock.FullJitter(first, limit)); grants != 3 {
+		t.Errorf("with jitter: got %d grants, want 3:\n%s", grants, story)
 	}
 	inStep := func(n int) time.Duration { return min(first<<min(n, 10), limit) }
 	// Control: without jitter, every retry splits the vote again.
-	if r := lockStep(t, "terse\n", inStep); r.Grants != 0 {
-		t.Errorf("without jitter: got %d grants, want 0:\n%q", r.Grants, r.Story)
+	if grants, story := lockStep(t, "terse\n", inStep); grants != 0 {
+		t.Errorf("without jitter: got %d grants, want 0:\n%s", grants, story)
 	}
 	// If nodes report the holder, contending clients try a single gate node
 	// first, and only its winner proceeds to the others.
-	if r := lockStep(t, "", inStep); r.Grants != 3 {
-		t.Errorf("with a gate node: got %d grants, want 3:\n%q", r.Grants, r.Story)
+	if grants, story := lockStep(t, "", inStep); grants != 3 {
+		t.Errorf("with a gate node: got %d grants, want 3:\n%s", grants, story)
 	}
 }
 

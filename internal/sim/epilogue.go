@@ -47,7 +47,7 @@ func (w *world) epilogue() {
 		if d.chance(0.3) {
 			w.checkWaiting(&d)
 		}
-	} else if d.chance(0.3) || p.Strict || p.bestEffort {
+	} else {
 		w.checkLiveness(d.chance(0.4))
 	}
 	w.close()
@@ -77,10 +77,8 @@ func (w *world) awaitRecovery() {
 	if w.plan.FirstMaxTTL != 0 { // the first client may replace a marker that the others have accepted
 		wait += idlePing
 	}
-	if w.plan.Strict {
+	if !w.plan.bestEffort {
 		wait += w.plan.quarantine()
-	} else if w.restarted && !w.plan.Durable && !w.plan.bestEffort {
-		wait += max(5*time.Second, w.plan.MaxTTL*102/100+2*time.Second)
 	}
 	w.pass(wait)
 }

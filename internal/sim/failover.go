@@ -8,15 +8,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// The faults in this file make a node lose locks without a restart. Only clients
-// with Config.Strict detect all of them.
+// The faults in this file make a node lose locks without a restart.
 
 // flush deletes all keys of a running node.
 func (n *node) flush() {
-	if p := &n.world.plan; !p.Strict && !p.bestEffort {
-		n.data = newData() // no restart, so the node is not quarantined
-		return
-	}
 	n.wipe()
 	n.recordLoss(flushed)
 }
@@ -54,13 +49,11 @@ func (n *node) recordLoss(why incident) {
 
 // leap steps n's clock forward, which expires its locks early.
 func (n *node) leap(by time.Duration) {
-	if p := &n.world.plan; p.Strict || p.bestEffort {
-		for e := range n.data.locks() {
-			n.addPhantom(e)
-		}
-		n.leapt = n.world.now
-		n.incidents = append(n.incidents, leapt)
+	for e := range n.data.locks() {
+		n.addPhantom(e)
 	}
+	n.leapt = n.world.now
+	n.incidents = append(n.incidents, leapt)
 	n.setClock(n.rate, by)
 }
 

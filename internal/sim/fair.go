@@ -15,7 +15,7 @@ type Mix struct {
 }
 
 // DrawFair returns a random plan with Mixed set. The plans cover all combinations
-// of Fair, Strict and Fenced, and the faults of Draw and DrawStrict.
+// of Fair and Fenced, and the faults of Draw and DrawStrict.
 func DrawFair(seed uint64) Plan {
 	p, d := Draw(seed), dice(mix(seed)).on(forFair)
 	p.Mixed, p.Fair = true, d.chance(0.8)
@@ -38,7 +38,7 @@ func DrawFair(seed uint64) Plan {
 	rolling := p.Fair && d.chance(0.06)
 	if rolling {
 		p.TTL, p.MaxTTL, p.MaxHold, p.Timeout = 987*time.Millisecond, 987*time.Millisecond, 0, 0
-		p.Timely, p.Keeping, p.Durable, p.Unidentified = true, true, false, 0
+		p.Timely, p.Durable, p.Unidentified = true, false, 0
 		p.Skew = min(p.Skew, p.clockError()/2)
 	}
 	if d.chance(0.4) {
@@ -57,9 +57,7 @@ func DrawFair(seed uint64) Plan {
 func (p *Plan) addRollingRestart(d *dice) {
 	gap := p.quarantine() + pick(d, p.TTL, p.TTL, d.between(-p.TTL, p.TTL))
 	at := d.about(10*time.Millisecond, p.TTL)
-	if p.Strict && !p.Initialized {
-		p.Marked = true
-	}
+	p.Unmarked = false
 	for i := range p.Nodes {
 		p.Faults = append(p.Faults, Fault{Kind: "wipe", Node: i, Client: -1, At: at, For: d.about(time.Millisecond, p.TTL/4)})
 		at += gap
@@ -73,10 +71,10 @@ func (p *Plan) addRollingRestart(d *dice) {
 // isFair reports whether the client with the given index sets Config.Fair.
 func (p *Plan) isFair(client int) bool { return p.Fair && client >= p.Unfair }
 
-// options names the combination of Fair, Strict, Fenced and BestEffort, as a key of Result.Faults.
+// options names the combination of Fair, Fenced and BestEffort, as a key of Result.Faults.
 func (p *Plan) options() string {
 	var names []string
-	for _, o := range []setting[bool]{{"fair", &p.Fair}, {"strict", &p.Strict}, {"fenced", &p.Fenced}, {"besteffort", &p.bestEffort}} {
+	for _, o := range []setting[bool]{{"fair", &p.Fair}, {"fenced", &p.Fenced}, {"besteffort", &p.bestEffort}} {
 		if *o.is {
 			names = append(names, o.name)
 		}

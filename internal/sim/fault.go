@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -44,6 +45,11 @@ func (f Fault) what() (s string) {
 		s += fmt.Sprint(" rate ", f.Rate)
 	}
 	return s
+}
+
+// losesData reports whether f can make its node lose locks and fence counters.
+func (f Fault) losesData() bool {
+	return slices.Contains([]string{"wipe", "stale", "flush", "midflush", "promote", "resync", "failback", "swapdb"}, f.Kind)
 }
 
 // planFault schedules the start and end of f.
@@ -126,6 +132,5 @@ type assumption uint8
 const (
 	nothing assumption = iota
 	timing             // Plan.Timely
-	memory             // Plan.Keeping
 	durable            // Plan.Durable; random plans also omit these faults unless Plan.Timely is set
 )

@@ -33,7 +33,7 @@ func (n *node) wipe() { n.replace(newData()) }
 // restore rolls the node's data back to the given time.
 func (n *node) restore(then time.Duration) {
 	old := n.data.clone()
-	n.restored, n.restoredAt = true, n.world.now
+	n.restored = true
 	for len(n.past) > 0 && n.past[len(n.past)-1].at > then {
 		p := n.past[len(n.past)-1]
 		n.past = n.past[:len(n.past)-1]
@@ -60,7 +60,7 @@ func (n *node) replace(d data) {
 			n.addPhantom(e)
 		}
 	}
-	n.data = d
+	n.data, n.replaced = d, n.world.now
 }
 
 // addPhantom records when e would expire if the node kept it.

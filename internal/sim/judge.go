@@ -173,7 +173,7 @@ func (j *judge) checkQuorum(h *hold) {
 	on, counts := j.on(h)
 	if q := majority(len(j.world.nodes)); on < q {
 		j.world.violates("%s holds %s, but the token is on only %d of %d nodes", h.client.name, h.name, on, len(j.world.nodes))
-	} else if p := &j.world.plan; counts+j.countExcused(h) < q && (!p.Durable || p.Strict) {
+	} else if counts+j.countExcused(h) < q {
 		j.world.violates("%s holds %s on %d nodes, %d of them in quarantine", h.client.name, h.name, on, on-counts)
 	}
 }
@@ -322,8 +322,8 @@ func (j *judge) closing(c *client) {
 func (j *judge) released(h *hold) {
 	on := 0
 	for _, n := range j.world.nodes {
-		if n.restored && (j.world.plan.Strict || n.restoredAt >= h.released) {
-			continue // a stale copy can bring the token back after the node has deleted it
+		if n.restored && (len(n.former) > 0 || n.replaced >= h.released) {
+			continue // a stale copy can bring the token back after the node, or a former master, has deleted it
 		}
 		if _, there := n.data.find(prefix+h.name, h.token, n.time()); there {
 			on++

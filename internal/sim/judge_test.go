@@ -9,35 +9,38 @@ import (
 // violation.
 func TestJudgeDetectsViolations(t *testing.T) {
 	for name, test := range map[string]struct{ script, want string }{
-		"node clocks step forward": {`
+		"clocks of nodes without markers step forward": {`
 			timely
 			keeping
+			unidentified 2
 			at 10ms c1 try k
 			at 20ms leap n1 by 2s
 			at 20ms leap n2 by 2s
 			at 30ms c2 try k`, "two holders of k"},
-		"data loss detected at release": {`
+		"early expiry detected at release": {`
 			timely
 			keeping
 			at 10ms c1 try k
-			at 20ms flush n1
-			at 20ms flush n2
-			at 30ms c1 release k`, "on only 1 of 3 nodes"},
-		"data loss detected at expiry": {`
+			at 20ms for 1s race n1 rate 1
+			at 20ms for 1s race n2 rate 1
+			at 700ms c1 release k`, "on only 1 of 3 nodes"},
+		"early expiry detected at the end of validity": {`
 			timely
 			keeping
 			at 10ms c1 try k
-			at 20ms flush n1
-			at 20ms flush n2`, "on only 1 of 3 nodes"},
-		"durable nodes restart without data": {`
+			at 20ms for 1s race n1 rate 1
+			at 20ms for 1s race n2 rate 1
+			at 1s c1 check k`, "on only 1 of 3 nodes"},
+		"nodes without markers restart without data": {`
 			timely
 			keeping
-			durable
+			unidentified 2
 			at 10ms c1 try k
 			at 20ms for 10ms wipe n1
 			at 20ms for 10ms wipe n2
 			at 60ms c2 acquire k`, "two holders of k"},
 		"writer beside a reader": {`
+			unidentified 2
 			timely
 			keeping
 			fair
@@ -46,6 +49,7 @@ func TestJudgeDetectsViolations(t *testing.T) {
 			at 20ms flush n2
 			at 30ms c2 try k`, "two holders of k"},
 		"reader beside a writer": {`
+			unidentified 2
 			timely
 			keeping
 			fair
@@ -58,14 +62,15 @@ func TestJudgeDetectsViolations(t *testing.T) {
 			keeping
 			fair
 			at 10ms c1 tryshare k
-			at 20ms flush n1
-			at 20ms flush n2
-			at 30ms c2 tryshare k`, "c1 holds k for another 1ns, but the token is on only 1 of 3 nodes"},
+			at 20ms for 1s race n1 rate 1
+			at 20ms for 1s race n2 rate 1
+			at 400ms c2 tryshare k`, "c1 holds k for another 1ns, but the token is on only 1 of 3 nodes"},
 		"semaphore overflows": {`
 			timely
 			keeping
 			clients 3
 			slots 2
+			unidentified 2
 			at 10ms c1 tryslot s
 			at 20ms c2 tryslot s
 			at 30ms flush n1
@@ -74,6 +79,7 @@ func TestJudgeDetectsViolations(t *testing.T) {
 		"fencing token decreases": {`
 			keeping
 			fenced
+			unidentified 3
 			at 5ms ahead c1 by 900ms
 			at 10ms c1 try k
 			at 20ms c1 release k
@@ -114,7 +120,7 @@ func TestEveryFaultHappensAndEnds(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.Timely, p.Keeping, p.Durable = k.breaks != timing, k.breaks != memory, k.breaks != durable
+			p.Timely, p.Keeping, p.Durable = k.breaks != timing, true, k.breaks != durable
 			p.Fair = k.fairOnly
 			f := Fault{Kind: name, At: 15e6, For: 50e6, Node: -1, Client: -1}
 			if k.target&aNode != 0 {

@@ -18,15 +18,15 @@ var kinds = map[string]kind{
 	"outage":  restart(nothing, true, nil), // the machine is down, so connection attempts time out
 	"wipe":    often(2, restart(durable, false, func(n *node, _ Fault) { n.wipe() })),
 	"stale":   restart(durable, false, func(n *node, f Fault) { n.restore(n.world.now - f.For - f.Size) }),
-	"flush": {target: aNode, breaks: memory, draw: sudden, begin: onNode(func(n *node, _ Fault) func() {
+	"flush": {target: aNode, breaks: durable, often: 0.5, draw: sudden, begin: onNode(func(n *node, _ Fault) func() {
 		n.flush()
 		return func() {}
 	})},
-	"midflush":  {target: aNode, breaks: memory, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
-	"promote":   {target: aNode, breaks: memory, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
-	"resync":    {target: aNode, breaks: memory, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
-	"failback":  {target: aNode, breaks: memory, scripted: true, begin: onNode(failBack)},
-	"swapdb":    {target: aNode, breaks: memory, scripted: true, begin: onNode(swapDatabase)},
+	"midflush":  {target: aNode, breaks: durable, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
+	"promote":   {target: aNode, breaks: durable, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
+	"resync":    {target: aNode, breaks: durable, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
+	"failback":  {target: aNode, breaks: durable, scripted: true, begin: onNode(failBack)},
+	"swapdb":    {target: aNode, breaks: durable, scripted: true, begin: onNode(swapDatabase)},
 	"unused":    {target: aNode, scripted: true, begin: onNode(markUnused)},
 	"loading":   answers(errLoading),
 	"readonly":  answers(errReadOnly),

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
@@ -21,9 +22,9 @@ type Plan struct {
 	Near, Far time.Duration
 
 	// Timely and Keeping state the assumptions of the run. Timely means that
-	// clock rates stay within the drift allowance and no node's clock steps
-	// forward. Keeping means that nodes lose data only in restarts, and never
-	// if Durable is set.
+	// clock rates stay within the drift allowance. Keeping means that a node
+	// loses data, or has its clock stepped forward, only if it keeps a marker;
+	// the package comment has the details.
 	//
 	// Mutual exclusion is checked only if both are set. The order of fencing
 	// tokens is checked if Keeping is set.
@@ -71,18 +72,14 @@ type Plan struct {
 
 	// Unidentified is the number of nodes, starting with the first, that report no
 	// connection ID, run ID or uptime. If it is positive, clients set
-	// Config.AllowUnidentified. They cannot detect restarts of these nodes, so
-	// Draw sets it only together with Durable.
+	// Config.AllowUnidentified. These nodes keep no marker, so Draw sets it only
+	// together with Durable.
 	Unidentified int
 
-	// Strict sets Config.Strict. Keeping then also allows flushes, promotions and,
-	// with Durable, the loss of all data. Timely also allows forward steps of node
-	// clocks; see the package comment.
-	Strict bool
-
-	// Marked starts each node with an old marker. Initialized starts with new
-	// nodes on which redlock.Init has just run. By default, there are no markers.
-	Marked, Initialized bool
+	// Unmarked starts with nodes that have no marker yet. Initialized starts with
+	// new nodes on which redlock.InitUnused has just run. By default, each node
+	// has an old marker, and votes at once.
+	Unmarked, Initialized bool
 
 	// Sentinel makes nodes report Peer.Failover, like a master that was found
 	// through Sentinel or a cluster.
@@ -143,23 +140,20 @@ func (p *Plan) backed() bool { return p.Timely && (p.Keeping || p.bestEffort) }
 
 // ordered reports whether the plan's assumptions guarantee increasing fencing
 // tokens.
-func (p *Plan) ordered() bool { return p.Keeping && (!p.Strict || p.clocksOutrunLostCounters()) }
+func (p *Plan) ordered() bool {
+	return p.Keeping && (!slices.ContainsFunc(p.Faults, Fault.losesData) || p.clocksOutrunLostCounters())
+}
 
 // needsUndoLog reports whether any fault rolls a node back to earlier data.
 func (p *Plan) needsUndoLog() bool {
-	for _, f := range p.Faults {
-		if f.Kind == "stale" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind == "stale" })
 }
 
 // clockError returns the maximum total error of a wall clock. If nodes can lose
 // fence counters, fencing tokens increase only if the quarantine exceeds twice
 // this error plus the one second by which a token may lead the clock.
 func (p *Plan) clockError() time.Duration {
-	if p.Fenced && (!p.Durable || p.Strict) {
+	if p.Fenced && !p.Durable {
 		return 1450 * time.Millisecond
 	}
 	return 8 * time.Second
@@ -172,7 +166,7 @@ func (p *Plan) config(client int) redlock.Config {
 	return redlock.Config{
 		TTL: p.TTL, MaxTTL: p.maxTTL(client), MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
 		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.maxTTL(0)), DurableNodes: p.Durable, KeyPrefix: prefix,
-		AllowUnidentified: p.Unidentified > 0 && !p.bestEffort, Strict: p.Strict, BestEffort: p.bestEffort,
+		AllowUnidentified: p.Unidentified > 0 && !p.bestEffort, BestEffort: p.bestEffort,
 		Fair: p.isFair(client), Notice: p.schedule.notice,
 	}
 }
@@ -211,7 +205,7 @@ func Draw(seed uint64) Plan {
 		Clients: pick(&d, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5),
 		Keys:    pick(&d, 1, 1, 2),
 		Timely:  d.chance(0.75),
-		Keeping: d.chance(0.93),
+		Keeping: true,
 		Fenced:  d.chance(0.8),
 		Durable: d.chance(0.35),
 		TTL:     pick(&d, 211*time.Millisecond, 211*time.Millisecond, 503*time.Millisecond, 1003700*time.Microsecond, 2503*time.Millisecond, 20007*time.Millisecond),
@@ -231,7 +225,11 @@ func Draw(seed uint64) Plan {
 	if d.chance(0.2) {
 		p.Timeout = d.between(p.TTL/20, p.TTL/5)
 	}
-	p.Skew = pick(&d, 0, p.clockError()/2, d.about(time.Microsecond, p.clockError()/2))
+	// Few plans have more skew than a new client tolerates, or they would idle in a quarantine.
+	p.Skew = pick(&d, 0, firstTolerance/2, d.about(time.Microsecond, firstTolerance/2))
+	if d.chance(0.1) {
+		p.Skew = p.clockError() / 2
+	}
 	p.Long = pick(&d, 0.03, 0.2, 0.7)
 	p.Length = d.about(p.beat(), 9*time.Second)
 	p.Weather = drawWeather(&d, p.usualTimeout(p.TTL))

@@ -36,14 +36,12 @@ func DrawProgress(seed uint64) Plan {
 		Nodes:  pick(&d, 1, 2, 3, 3, 3, 3, 3, 4, 5),
 		Fair:   d.chance(0.5),
 		Fenced: d.chance(0.5),
-		Strict: d.chance(0.3),
 		Zones:  d.chance(0.3),
 		Far:    pick(&d, 300*time.Microsecond, 2*time.Millisecond, 5*time.Millisecond, 20*time.Millisecond),
 		Skew:   pick(&d, 0, d.about(time.Microsecond, firstTolerance/2)),
 		// No lease expires and no quarantine ends during the workload.
 		TTL: 20007 * time.Millisecond, MaxTTL: 20007 * time.Millisecond,
 	}
-	p.Marked = p.Strict
 	p.Near = pick(&d, 100*time.Microsecond, p.Far/2, p.Far)
 	p.Weather.Delay = pick(&d, p.Far/50, p.Far/10, p.Far/4)
 	p.Timeout = max(20*time.Millisecond, pick[time.Duration](&d, 5, 10, 25)*p.roundTrip())

@@ -9,7 +9,7 @@ import (
 )
 
 // A forward step of a node's clock expires locks early, so the judge treats it
-// as a loss of data. However, Config.Strict detects only steps that a client can
+// as a loss of data. However, a client detects only steps that it can
 // tell from drift and delay. This file works out, from the actual clocks and
 // without the library, which steps each client must have detected. The grants
 // that a client receives after any other step are excused.

@@ -147,7 +147,7 @@ func (w *world) earliestHoldEnd(after time.Duration) time.Duration {
 
 // damagesRecords reports whether f can make its node lose a record or misstate its age.
 func (f Fault) damagesRecords() bool {
-	return slices.Contains([]string{"wipe", "stale", "flush", "midflush", "promote", "resync", "race", "leap", "back"}, f.Kind)
+	return f.losesData() || f.Kind == "race" || f.Kind == "leap" || f.Kind == "back"
 }
 
 // isRecorded reports whether every majority includes a node that no fault damages, and whose

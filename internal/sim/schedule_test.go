@@ -16,7 +16,7 @@ func TestSwarmJobs(t *testing.T) {
 // drawJobs returns a plan with a schedule, in which at most a minority of nodes damages records.
 func drawJobs(seed uint64) Plan {
 	p, d := Draw(seed), dice(mix(seed)).on(forSchedule)
-	p.Timely, p.Keeping, p.MaxHold, p.Workers = true, true, 0, min(p.Workers, 2)
+	p.Timely, p.MaxHold, p.Workers = true, 0, min(p.Workers, 2)
 	p.Fair, p.Zones = d.chance(0.3), d.chance(0.5)
 	p.Far = min(p.Far, p.nodeTimeout(p.TTL)/25)
 	p.Near = min(p.Near, p.Far)

@@ -70,7 +70,7 @@ func (p *Plan) flags() []setting[bool] {
 	return []setting[bool]{
 		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
 		{"zones", &p.Zones}, {"callers", &p.Callers}, {"restores", &p.Restores},
-		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
+		{"unmarked", &p.Unmarked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
 		{"fair", &p.Fair}, {"mixed", &p.Mixed}, {"besteffort", &p.bestEffort},
 		{"overload", &p.progress.overload}, {"minority", &p.progress.minority}, {"regular", &p.progress.regular},
 		{"cancels", &p.progress.cancels}, {"firstreads", &p.progress.firstReads}, {"firstwrites", &p.progress.firstWrites},

@@ -22,7 +22,7 @@ type node struct {
 	wallThen time.Duration // reading at the last adjustment, since the Unix epoch
 	then     time.Duration // simulated time of the last adjustment
 	rate     float64
-	leapt    time.Duration // with Plan.Strict, simulated time of the last forward step
+	leapt    time.Duration // simulated time of the last forward step
 
 	// The process.
 	up      bool
@@ -52,14 +52,14 @@ type node struct {
 	overdue []redlock.Token
 
 	// Data loss.
-	lost       time.Duration // time of the last loss of data that clients must detect
-	forgot     bool
-	restored   bool
-	restoredAt time.Duration             // when the node last started from an old snapshot
-	setBack    bool                      // the wall clock was stepped backward
-	past       []change                  // undo log for restore
-	ghosts     map[redlock.Token]phantom // locks lost in such a way
-	flushes    int                       // number of flushes that wait for a request
+	lost     time.Duration // time of the last loss of data that clients must detect
+	forgot   bool
+	restored bool
+	replaced time.Duration             // when the node's data was last replaced
+	setBack  bool                      // the wall clock was stepped backward
+	past     []change                  // undo log for restore
+	ghosts   map[redlock.Token]phantom // locks lost in such a way
+	flushes  int                       // number of flushes that wait for a request
 
 	incidents []incident // in chronological order
 }
@@ -178,7 +178,7 @@ func (n *node) handle(r *request) {
 // unless the clients accept that.
 func (n *node) inQuarantine() bool {
 	since := n.world.now - n.world.plan.MaxTTL
-	return !n.world.plan.bestEffort && (n.forgot && n.lost > since || n.leapt > since)
+	return n.keepsMarker() && (n.forgot && n.lost > since || n.leapt > since)
 }
 
 // hangUp closes the node's side of c.
@@ -223,7 +223,6 @@ func (n *node) begin(forgotten bool) {
 	n.lastID, n.replicationID = 0, ""
 	n.incidents = append(n.incidents, restarted)
 	n.booted = n.wall()
-	n.world.restarted = true
 	if n.forgets {
 		n.lost, n.forgot, n.forgets = n.world.now, true, false
 	}

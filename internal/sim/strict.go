@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// DrawStrict is like Draw, but returns a plan with Strict set. It adds flushes,
-// promotions and steps of node clocks, often on several nodes at once, and
-// clients that start after them. Some plans use the workload of DrawCallers.
+// DrawStrict is like Draw, but adds flushes, promotions and steps of node clocks,
+// often on several nodes at once, and clients that start after them. Some plans use
+// the workload of DrawCallers.
 func DrawStrict(seed uint64) Plan {
 	p, d := Draw(seed), dice(mix(seed)).on(forStrict)
 	if d.chance(0.25) {
@@ -17,17 +17,17 @@ func DrawStrict(seed uint64) Plan {
 	return p
 }
 
-// makeStrict sets p.Strict, adjusts the other settings to it, and replaces the faults.
+// makeStrict replaces p's faults with those of DrawStrict, and adjusts the settings to them.
 func (p *Plan) makeStrict(d *dice) {
-	p.Strict, p.Timely, p.Keeping, p.Unidentified = true, true, true, 0
+	p.Timely, p.Unidentified = true, 0
 	p.Nodes = pick(d, 1, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5)
 	p.Clients, p.Workers = min(p.Clients, 4), min(p.Workers, 3)
 	p.Fenced, p.Sentinel = d.chance(0.5), d.chance(0.2)
 	switch d.below(5) {
-	case 0, 1:
-		p.Marked = true
 	case 2, 3:
 		p.Initialized = true
+	case 4:
+		p.Unmarked = !p.Callers
 	}
 	if d.chance(0.15) {
 		p.FirstMaxTTL = p.MaxTTL + d.between(time.Second, 4*time.Second)
@@ -39,11 +39,9 @@ func (p *Plan) makeStrict(d *dice) {
 
 	// Some workloads must outlast a quarantine, to use the nodes as soon as it ends.
 	busy := time.Duration(p.Acts) * (p.Think + p.beat()/2)
-	switch unmarked := !p.Marked && !p.Initialized; {
-	case p.Callers:
-		p.Marked = p.Marked || unmarked
+	if p.Callers {
 		busy = p.Length / 2
-	case unmarked || d.chance(0.4):
+	} else if p.Unmarked || d.chance(0.4) {
 		p.Acts, p.Length = 4+d.below(5), d.between(p.quarantine()*5/4, p.quarantine()*5/2)
 		p.Think = p.Length / time.Duration(p.Acts)
 		busy = p.Length
@@ -125,13 +123,13 @@ func (p *Plan) longestTTL() time.Duration {
 	return max(min(p.TTL, p.MaxTTL), p.MaxTTL-p.longestOverlap())
 }
 
-// connectLimit returns how long an attempt to connect may take. With Strict, it
-// includes up to five round trips for the marker.
+// connectLimit returns how long an attempt to connect may take, including up to five
+// round trips for the marker.
 func (p *Plan) connectLimit() time.Duration {
-	if p.Strict {
-		return dialTimeout + 5*p.limit()
+	if p.bestEffort {
+		return dialTimeout
 	}
-	return dialTimeout
+	return dialTimeout + 5*p.limit()
 }
 
 // maxTTL returns the Config.MaxTTL of the client with the given index.

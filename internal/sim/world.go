@@ -81,7 +81,6 @@ type world struct {
 	faultEnds []*func()     // functions that end the started faults; set to nil once called
 	over      time.Duration // latest end time of any started fault
 	pending   int           // faults not yet started; a scripted run waits for them
-	restarted bool          // at least one node has restarted
 	owners    map[redlock.Token]*client
 	jobs      []*job         // all leases that were handed over
 	runs      []*jobRun      // of the scheduled job, in order
