@@ -20,7 +20,7 @@ func drawAbsence(seed uint64) Plan {
 	p.TTL = pick(&d, 503*time.Millisecond, 987*time.Millisecond, 2503*time.Millisecond, 2503*time.Millisecond)
 	p.MaxTTL, p.MaxHold, p.Timeout = p.TTL+pick(&d, 0, 0, d.between(0, p.TTL)), 0, 0
 	p.Weather = drawWeather(&d, p.nodeTimeout(p.TTL))
-	p.makeStrict(&d)
+	p.addIncidents(&d)
 	p.Unmarked, p.Initialized, p.Keys, p.Workers = false, false, 1, 1
 	p.Skew = pick(&d, 0, min(p.Skew, firstTolerance/2), p.Skew)
 

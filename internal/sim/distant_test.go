@@ -29,7 +29,7 @@ func drawDistant(seed uint64) Plan {
 	p.Unidentified = min(p.Unidentified, p.Nodes)
 	p.Faults = drawFaults(&p)
 	if d.chance(0.3) {
-		p.makeStrict(&d)
+		p.addIncidents(&d)
 	}
 	p.Workers = 128 // half of them have their own keys
 	if d.chance(0.5) {

@@ -15,7 +15,7 @@ type Mix struct {
 }
 
 // DrawFair returns a random plan with Mixed set. The plans cover all combinations
-// of Fair and Fenced, and the faults of Draw and DrawStrict.
+// of Fair and Fenced, and the faults of Draw and DrawIncidents.
 func DrawFair(seed uint64) Plan {
 	p, d := Draw(seed), dice(mix(seed)).on(forFair)
 	p.Mixed, p.Fair = true, d.chance(0.8)
@@ -42,7 +42,7 @@ func DrawFair(seed uint64) Plan {
 		p.Skew = min(p.Skew, p.clockError()/2)
 	}
 	if d.chance(0.4) {
-		p.makeStrict(&d)
+		p.addIncidents(&d)
 	} else {
 		p.Faults = drawFaults(&p)
 	}

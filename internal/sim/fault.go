@@ -93,14 +93,14 @@ func (w *world) endFault(over *func()) {
 // A kind defines how one type of fault is generated and injected. To add a
 // kind, add an entry to kinds.
 type kind struct {
-	target     target
-	breaks     assumption
-	often      float64                          // relative frequency in random plans; zero means 1
-	draw       func(d *dice, p *Plan, f *Fault) // picks duration and size; if nil, the fault lasts up to three TTLs
-	strictOnly bool                             // only DrawStrict picks it
-	fairOnly   bool                             // only plans with Fair have it
-	scripted   bool                             // no random plan has it
-	prepare    func(w *world, f Fault)          // if not nil, called before the run starts
+	target       target
+	breaks       assumption
+	often        float64                          // relative frequency in random plans; zero means 1
+	draw         func(d *dice, p *Plan, f *Fault) // picks duration and size; if nil, the fault lasts up to three TTLs
+	incidentOnly bool                             // only DrawIncidents picks it
+	fairOnly     bool                             // only plans with Fair have it
+	scripted     bool                             // no random plan has it
+	prepare      func(w *world, f Fault)          // if not nil, called before the run starts
 	// begin injects the fault and returns a function that ends it, or nil if
 	// the fault did not apply. It is called with world.mu held.
 	begin func(w *world, f Fault) func()

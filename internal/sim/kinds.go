@@ -22,9 +22,9 @@ var kinds = map[string]kind{
 		n.flush()
 		return func() {}
 	})},
-	"midflush":  {target: aNode, breaks: durable, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
-	"promote":   {target: aNode, breaks: durable, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
-	"resync":    {target: aNode, breaks: durable, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
+	"midflush":  {target: aNode, breaks: durable, incidentOnly: true, draw: lasting, begin: onNode(armFlush)},
+	"promote":   {target: aNode, breaks: durable, incidentOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
+	"resync":    {target: aNode, breaks: durable, incidentOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
 	"failback":  {target: aNode, breaks: durable, scripted: true, begin: onNode(failBack)},
 	"swapdb":    {target: aNode, breaks: durable, scripted: true, begin: onNode(swapDatabase)},
 	"unused":    {target: aNode, scripted: true, begin: onNode(markUnused)},
@@ -70,7 +70,7 @@ var kinds = map[string]kind{
 		return c.replace
 	})},
 	// Like crash, but the run always waits for the new process.
-	"late": {target: aClient, strictOnly: true, begin: onClient(func(c *client, _ Fault) func() {
+	"late": {target: aClient, incidentOnly: true, begin: onClient(func(c *client, _ Fault) func() {
 		c.crash()
 		c.world.workers++
 		return func() {

@@ -12,7 +12,7 @@ import (
 // DrawRestores returns a plan of one of the other workloads, with Restores set.
 func DrawRestores(seed uint64) Plan {
 	d := dice(mix(seed)).on(forRestores)
-	p := pick(&d, Draw, DrawCallers, DrawStrict, DrawFair)(seed)
+	p := pick(&d, Draw, DrawCallers, DrawIncidents, DrawFair)(seed)
 	p.Restores = true
 	return p
 }

@@ -26,7 +26,7 @@ func drawJobs(seed uint64) Plan {
 	p.Think, p.Length = 2*hold, 2*hold*time.Duration(p.Acts)
 	p.Faults = drawFaults(&p)
 	if d.chance(0.4) {
-		p.makeStrict(&d)
+		p.addIncidents(&d)
 	}
 	for range d.below(3) { // a host is cut off just as a tick begins
 		p.Faults = append(p.Faults, Fault{

@@ -66,7 +66,7 @@ func TestPlanRoundTripsThroughParse(t *testing.T) {
 	for seed := range uint64(300) {
 		p := Draw(seed)
 		if seed%2 == 1 {
-			p = DrawStrict(seed)
+			p = DrawIncidents(seed)
 		}
 		if seed%3 == 2 {
 			p = DrawFair(seed)

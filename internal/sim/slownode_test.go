@@ -37,7 +37,7 @@ func drawSlowNode(seed uint64) Plan {
 		p.Weather = drawWeather(&d, p.Timeout)
 		p.Faults = drawFaults(&p)
 		if d.chance(0.3) {
-			p.makeStrict(&d)
+			p.addIncidents(&d)
 		}
 	}
 	p.Faults = append(p.Faults, Fault{

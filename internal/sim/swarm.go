@@ -14,7 +14,7 @@ func drawFaults(p *Plan) []Fault {
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		k := kinds[name]
 		switch {
-		case k.scripted, k.strictOnly, k.fairOnly && !p.Fair, k.breaks == timing && p.Timely:
+		case k.scripted, k.incidentOnly, k.fairOnly && !p.Fair, k.breaks == timing && p.Timely:
 			continue
 		case k.breaks == durable && (p.Durable || !p.Timely):
 			continue // after data loss, the order of fencing tokens depends on bounded drift

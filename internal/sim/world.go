@@ -31,7 +31,7 @@ const (
 	forDistance
 	forCallers
 	forUnidentified
-	forStrict
+	forIncidents
 	forMarker
 	forFair
 	forRestores

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// DrawStrict is like Draw, but adds flushes, promotions and steps of node clocks,
+// DrawIncidents is like Draw, but adds flushes, promotions and steps of node clocks,
 // often on several nodes at once, and clients that start after them. Some plans use
 // the workload of DrawCallers.
-func DrawStrict(seed uint64) Plan {
-	p, d := Draw(seed), dice(mix(seed)).on(forStrict)
+func DrawIncidents(seed uint64) Plan {
+	p, d := Draw(seed), dice(mix(seed)).on(forIncidents)
 	if d.chance(0.25) {
 		p = DrawCallers(seed)
 	}
-	p.makeStrict(&d)
+	p.addIncidents(&d)
 	return p
 }
 
-// makeStrict replaces p's faults with those of DrawStrict, and adjusts the settings to them.
-func (p *Plan) makeStrict(d *dice) {
+// addIncidents replaces p's faults with those of DrawIncidents, and adjusts the settings to them.
+func (p *Plan) addIncidents(d *dice) {
 	p.Timely, p.Unidentified = true, 0
 	p.Nodes = pick(d, 1, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5)
 	p.Clients, p.Workers = min(p.Clients, 4), min(p.Workers, 3)
