@@ -2,12 +2,15 @@ package redlock
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobcall"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // init registers the functions through which other packages of this module reach unexported state.
@@ -17,7 +20,7 @@ func init() {
 	lockaccess.MarkFresh = func(ctx context.Context, nodes []Node, cfg any) { markFresh(ctx, nodes, cfg.(Config)) }
 }
 
-// access gives package jobs a Locker's internals. [lockaccess.Access] documents its methods.
+// access gives this module's packages a Locker's internals. [lockaccess.Access] documents its methods.
 type access struct{ l *Locker }
 
 func (a access) Now() clock.Instant { return a.l.clock.Now() }
@@ -77,6 +80,37 @@ func (a access) IsHung(d time.Duration) bool {
 		}
 	}
 	return false
+}
+
+// QuorumIn returns the time until a majority votes, if only quarantines of up to limit delay that.
+func (a access) QuorumIn(ctx context.Context, limit time.Duration) (time.Duration, bool) {
+	nodes := a.l.nodes
+	majority := quorum.Majority(nodes.Len())
+	for {
+		connecting := 0 // count these first, so that a node that connects meanwhile is not missed
+		for i := range nodes.Len() {
+			if !nodes.FirstConnectDone(i) {
+				connecting++
+			}
+		}
+		var waits []time.Duration
+		faults, _ := a.l.nodeFaults(a.l.hangTime(), a.l.clock.Now())
+		for _, fault := range faults {
+			q, quarantined := fault.(*QuarantineError)
+			if fault == nil {
+				waits = append(waits, 0)
+			} else if quarantined && q.For <= limit && q.Cause != node.CauseClockJump {
+				waits = append(waits, q.For)
+			}
+		}
+		if len(waits) >= majority {
+			slices.Sort(waits)
+			return waits[majority-1], true
+		}
+		if len(waits)+connecting < majority || a.l.sleep(ctx, readyInterval) != nil {
+			return 0, false
+		}
+	}
 }
 
 // WithoutNotice returns a Locker that ignores Config.Notice.

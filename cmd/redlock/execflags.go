@@ -24,6 +24,7 @@ type execSettings struct {
 	config     redlock.Config // the Locker's settings, from flags such as -ttl
 	prefix     cli.Prefix     // the key prefix, and where it was set
 	wait       time.Duration  // -wait: how long to wait for the lock; if zero, try once
+	waitUnset  bool           // neither -wait nor -every is given: wait only for a short quarantine
 	atLeast    time.Duration  // -at-least: skip the command for this long after a run starts; zero if unset
 	every      time.Duration  // -every: skip the command for this long after a success; zero if unset
 	shared     bool           // -shared: take a read lock
@@ -94,7 +95,7 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, err
 	}
 	if s.wait == unlimitedWait && s.every == 0 {
-		s.wait = 0
+		s.wait, s.waitUnset = 0, true
 	}
 	cfg.Notice = termMargin(cfg.TTL)
 	cfg.Fair = cfg.Fair || s.shared

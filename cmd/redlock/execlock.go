@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -11,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A lockedFunc is the work to do under the lock. It receives the lease, which is held for the call.
@@ -28,6 +30,9 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
 
 	err := s.runInMode(ctx, locker.WithMaxWait(0), fn)
+	if s.waitUnset && s.mayRetry(err) && s.awaitQuarantine(ctx, locker, stderr, err) {
+		return s.runInMode(ctx, locker.WithMaxWait(0), fn)
+	}
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
 	}
@@ -45,6 +50,30 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	}
 	// The lock may have become free during the last pause.
 	return s.runInMode(ctx, locker.WithMaxWait(0), fn)
+}
+
+// maxQuarantineWait limits how long exec waits for a quarantine without -wait. It is cron's shortest period.
+const maxQuarantineWait = time.Minute
+
+// awaitQuarantine waits until a majority votes, if err is due to a quarantine that ends soon, as on
+// first use or after a restart. It reports whether to try again.
+//
+// It does not wait for a node whose clock is ahead. Every process starts that quarantine anew, so hosts
+// would not wake together, and each tick would be late.
+func (s execSettings) awaitQuarantine(ctx context.Context, locker *redlock.Locker, stderr io.Writer, err error) bool {
+	failure, ok := errors.AsType[*redlock.AttemptError](err)
+	isQuarantined := func(v redlock.Vote) bool { return v.Quarantined > 0 }
+	if !ok || !errors.Is(err, redlock.ErrNoQuorum) || !slices.ContainsFunc(failure.Votes, isQuarantined) {
+		return false
+	}
+	d, soon := lockaccess.To(locker).QuorumIn(ctx, maxQuarantineWait)
+	if soon && d > 0 {
+		s.report(stderr, true, "waiting up to %v for a quarantine to end: %s", node.Rounded(d), message(err))
+		ready, cancel := context.WithTimeout(ctx, d+time.Second)
+		defer cancel()
+		locker.Ready(ready) // if a node has failed meanwhile, the attempt reports that
+	}
+	return soon && ctx.Err() == nil
 }
 
 // runInMode calls fn under the kind of lock that the flags select. It waits as long as locker allows.

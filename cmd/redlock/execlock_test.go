@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
@@ -84,4 +89,151 @@ func TestExecReportsHolderIfWaitEndsDuringRoundTrip(t *testing.T) {
 			t.Errorf("got %v, want the status for a held lock", err)
 		}
 	})
+}
+
+// A lateNode takes half a second to connect.
+type lateNode struct{ node.Node }
+
+func (n lateNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
+	time.Sleep(time.Second / 2)
+	return n.Node.Connect(ctx, limit)
+}
+
+// nodesIn returns a node for each word of states.
+func nodesIn(states string) (nodes []redlock.Node) {
+	for i, state := range strings.Fields(states) {
+		n := nodetest.New(string(rune('a' + i)))
+		state, late := strings.CutPrefix(state, "late-")
+		n.Set(func(b *nodetest.Behaviour) {
+			b.Unmarked, b.Silent = state != "voter", state == "hung"
+			switch state {
+			case "dead":
+				b.Refuse = errors.New("connection refused")
+			case "ahead":
+				b.Step = time.Minute
+			}
+		})
+		if late {
+			nodes = append(nodes, lateNode{n})
+		} else {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// execOn runs fn on nodes as "redlock exec" with flags would. It returns the output, the time taken
+// and the error.
+func execOn(ctx context.Context, t *testing.T, nodes []redlock.Node, flags string, fn lockedFunc) (string, time.Duration, error) {
+	s, err := parseExec(strings.Fields(flags + " -nodes unix:///a,unix:///b k -- true"))
+	if err != nil {
+		return "", 0, err
+	}
+	locker, err := redlock.New(nodes, s.config)
+	if err != nil {
+		return "", 0, err
+	}
+	defer locker.Close(t.Context())
+	var stderr strings.Builder
+	begun := time.Now()
+	err = s.runLocked(ctx, locker, &stderr, fn)
+	return stderr.String(), time.Since(begun), err
+}
+
+func TestExecWaitsOnlyIfMajorityVotesSoon(t *testing.T) {
+	const atOnce = 0
+	for _, test := range []struct {
+		nodes, flags string
+		wait         time.Duration
+	}{
+		{"new", "", 32 * time.Second},
+		{"new new new", "", 32 * time.Second},
+		{"new new new", "-strict", 32 * time.Second},
+		{"new new new", "-max-ttl 58s", time.Minute},
+		{"voter new new", "", 32 * time.Second},
+		{"voter new dead", "", 32 * time.Second},
+		{"new new hung", "", 32 * time.Second},
+		{"new new ahead", "", 32 * time.Second},
+		{"new dead late-new", "", 32 * time.Second},
+		{"new ahead late-new", "", 32 * time.Second},
+		{"new ahead ahead late-new late-voter", "", 32 * time.Second},
+
+		{"new new new", "-wait 0", atOnce},
+		{"new new new", "-max-ttl 59s", atOnce},
+		{"new dead dead", "", atOnce},
+		{"new hung hung", "", atOnce},
+		{"new ahead hung", "", atOnce},
+		{"new ahead late-dead", "", atOnce},
+		{"new ahead ahead", "", atOnce},
+		{"voter ahead dead", "", atOnce},
+		{"ahead", "", atOnce},
+	} {
+		for _, mode := range []string{"", "-at-least 1m", "-fair", "-fenced", "-shared", "-slots 2"} {
+			bubble.Test(t, func(t *testing.T) {
+				out, took, err := execOn(t.Context(), t, nodesIn(test.nodes), test.flags+" "+mode, succeed)
+				want, lines := redlock.ErrNoQuorum, 0
+				if test.wait > 0 {
+					want, lines = nil, 1
+				}
+				const connecting = 2 * time.Second
+				if !errors.Is(err, want) || took < test.wait || took > test.wait+connecting || strings.Count(out, "\n") != lines {
+					t.Errorf("%s, %s %s: got %v and %q after %v, want %v and %d lines after %v", test.nodes, test.flags, mode, err, out, took, want, lines, test.wait)
+				}
+			})
+		}
+	}
+}
+
+func TestExecDoesNotWaitForLongestQuarantine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes, cfg := nodesIn("new new new"), redlock.Config{MaxTTL: 2 * time.Minute}
+		if err := redlock.Init(t.Context(), nodes, cfg); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(cfg.MaxTTL - 10*time.Second)
+		nodes[0].(*nodetest.Node).Restart(false)
+		if out, took, err := execOn(t.Context(), t, nodes, "-max-ttl 2m", succeed); err != nil || took < 10*time.Second || took > 15*time.Second {
+			t.Errorf("got %v and %q after %v, want a run when two nodes vote", err, out, took)
+		}
+	})
+}
+
+func TestExecTriesOnceIfMajorityFailsDuringQuarantine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := nodesIn("new")
+		time.AfterFunc(20*time.Second, func() { nodes[0].(*nodetest.Node).Restart(false) })
+		if _, took, err := execOn(t.Context(), t, nodes, "", succeed); !errors.Is(err, redlock.ErrNoQuorum) || took > 34*time.Second {
+			t.Errorf("got %v after %v, want ErrNoQuorum when the first quarantine would have ended", err, took)
+		}
+	})
+}
+
+func TestHostsThatAwaitQuarantineRunOnce(t *testing.T) {
+	// Without -at-least, the command must outlast the spread of the hosts' attempts.
+	for flags, runTime := range map[string]time.Duration{"": time.Second, "-at-least 5s": 0} {
+		for _, states := range []string{"new", "new new new", "voter new new", "new new dead", "voter new late-new"} {
+			bubble.Test(t, func(t *testing.T) {
+				nodes := nodesIn(states)
+				var runs atomic.Int64
+				var hosts sync.WaitGroup
+				for i := range 4 {
+					hosts.Go(func() {
+						time.Sleep(time.Duration(i/2) * 3 * time.Millisecond)
+						_, _, err := execOn(t.Context(), t, nodes, flags, func(context.Context, *redlock.Lease) error {
+							runs.Add(1)
+							time.Sleep(runTime)
+							return nil
+						})
+						if err != nil && exitStatus(err) != exitHeld {
+							t.Errorf("%s, %q: got %v, want a run or a held lock", states, flags, err)
+						}
+					})
+				}
+				hosts.Wait()
+				if runs.Load() != 1 {
+					t.Errorf("%s, %q: the command ran %d times", states, flags, runs.Load())
+				}
+			})
+		}
+	}
 }

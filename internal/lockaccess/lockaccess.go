@@ -59,6 +59,10 @@ type Access[L any] interface {
 	// IsHung reports whether too few nodes can vote, and an attempt would wait for one that is
 	// connecting or has owed a reply for d.
 	IsHung(d time.Duration) bool
+	// QuorumIn returns the time until enough quarantines have ended for a majority to vote, and
+	// whether that is within limit. Nodes that are down or quarantined for their clock do not
+	// count. It waits for any first connection attempts on which ok depends.
+	QuorumIn(ctx context.Context, limit time.Duration) (d time.Duration, ok bool)
 
 	// WithoutNotice returns a Locker that ignores Config.Notice.
 	WithoutNotice() L
