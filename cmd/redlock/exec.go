@@ -75,7 +75,10 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	if err != nil {
 		return status, err
 	}
-	shards := admin.WatchShards(nodes, s.nodes, s.prefix)
+	shards := new(admin.ShardWatch)
+	if s.config.BestEffort { // otherwise the library refuses the second kind of client
+		shards.Watch(nodes, s.nodes, s.prefix)
+	}
 	warnOfOneShard := func() {
 		if warning := shards.TakeWarning(); warning != "" {
 			s.report(stderr, true, "warning: %s", cli.Printable(warning))

@@ -15,7 +15,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -73,7 +75,7 @@ func (h *host) clientsExclude(addr, prefix string) bool {
 	return false
 }
 
-func TestCommandsWarnOfOneShardUntilPrefixHasHashTag(t *testing.T) {
+func TestBestEffortWarnsOfOneShardUntilPrefixHasHashTag(t *testing.T) {
 	h := newHost(t)
 	addr := h.startCluster(redisproc.ClusterOptions{Shards: 1, Replicas: -1})
 	plain := "-best-effort -nodes '" + nodeURL(addr) + "'"
@@ -93,6 +95,68 @@ func TestCommandsWarnOfOneShardUntilPrefixHasHashTag(t *testing.T) {
 	h.checkOneShardWarning(plain+tag, 0)
 	h.checkOneShardWarning(cluster+tag, 0)
 	h.check("redlock exec "+plain+tag+" k -- redlock exec "+cluster+tag+" k -- true", exitHeld, "held")
+}
+
+func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
+	clitest.RequireStrict(t)
+	h := newHost(t)
+	addr := h.startCluster(redisproc.ClusterOptions{Shards: 1, Replicas: -1})
+	client := redis.NewClient(&redis.Options{Addr: addr})
+	defer client.Close()
+	urls := map[string]string{"plain": nodeURL(addr), "cluster": "redis+cluster://" + addr + "?dial_timeout=1m&shards=3"}
+	for first, second := range map[string]string{"plain": "cluster", "cluster": "plain"} {
+		prefix := first + ":"
+		check := func(kind, line string, status int, want string) string {
+			t.Helper()
+			return inProcess.Check(t, status, want, append(strings.Fields(line), "-prefix", prefix, "-nodes", urls[kind])...)
+		}
+		run := func(kind string) string {
+			return "redlock exec -prefix " + prefix + " -nodes '" + urls[kind] + "' k -- true"
+		}
+		var keys []string
+		for _, shard := range keyname.Shards {
+			keys = append(keys, shard.AddTag(prefix, prefix+keyname.Marker))
+		}
+
+		check(first, "init -unused", cli.ExitOK, "locks can be acquired")
+		h.check(run(first), 0, "")
+		status := cli.ExitOK
+		if first == "cluster" {
+			status = cli.ExitWarnings // its three nodes share a master
+		}
+		if text := check(first, "doctor -ttl 20s -node-timeout 5s", status, "nodes may vote"); strings.Contains(text, "put a hash tag") {
+			t.Errorf("doctor warns a lone kind of client: %s", text)
+		}
+		check(first, "init -unused", cli.ExitOK, "kept")
+		for _, kind := range []string{first, second} {
+			if text := check(kind, "locks -all", cli.ExitOK, ""); text != "no locks" {
+				t.Errorf("locks as a %s client: %s", kind, text)
+			}
+			check(kind, "free -yes "+keys[0], cli.ExitFailure, "is a marker")
+		}
+
+		stored := client.DBSize(t.Context()).Val()
+		refusal := first + " clients use this Cluster"
+		h.check(run(second), exitNoQuorum, refusal)
+		for _, line := range []string{"doctor", "init", "init -unused"} {
+			text := check(second, line, cli.ExitProblems, refusal)
+			for _, key := range keys {
+				if !strings.Contains(text, key) {
+					t.Errorf("%s does not name the key %s: %s", line, key, text)
+				}
+			}
+		}
+		if now := client.DBSize(t.Context()).Val(); now != stored {
+			t.Errorf("refused %s clients changed the number of keys from %d to %d", second, stored, now)
+		}
+
+		for _, key := range keys {
+			h.must(client.Del(t.Context(), key).Err())
+		}
+		check(second, "init -unused", cli.ExitOK, "locks can be acquired")
+		h.check(run(second), 0, "")
+		h.check(run(first), exitNoQuorum, second+" clients use this Cluster")
+	}
 }
 
 func TestOneShardWarningDependsOnShards(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 )
 
 // A Cluster of one shard (one master) accepts plain clients as well as cluster clients. Unless the
-// prefix has a hash tag, redlock.Open gives the two kinds different key names.
+// prefix has a hash tag, redlock.Open gives the two kinds different key names. Clients that keep
+// markers refuse the kind that comes second. The others get the warnings in this file.
 
 // A clusterView holds the numbers of masters and servers that a node reports for its Cluster. They
 // reveal a Cluster with one master, on which plain and cluster clients may not exclude each other.
@@ -43,17 +44,17 @@ func (v clusterView) describeRisk(prefix cli.Prefix) string {
 
 const renamingGuide = "https://github.com/quorumlock/quorumlock/blob/main/docs/servers.md#one-slot"
 
-// addOneShardWarnings adds a warning to r for each node whose Cluster may have only one master. Unless
-// prefix has a hash tag, plain and cluster clients use different keys there, and do not exclude each other.
-func addOneShardWarnings(r *redlock.Report, prefix cli.Prefix) {
+// addOneShardWarnings adds a warning to r for each node that gets no marker, and whose Cluster may
+// have only one master.
+func (s clientSettings) addOneShardWarnings(r *redlock.Report) {
 	var warnings []redlock.Finding
 	for _, n := range r.Nodes {
 		f := n.Facts
-		if f == nil || !f.Cluster {
+		if f == nil || !f.Cluster || s.keepsMarker(f) {
 			continue
 		}
 		view := clusterView{shards: f.ClusterShards, members: f.ClusterNodes, plain: f.Discovery == ""}
-		if text := view.describeRisk(prefix); text != "" {
+		if text := view.describeRisk(s.prefix()); text != "" {
 			warnings = append(warnings, redlock.Finding{Severity: redlock.Warning, Node: n.Node, Text: text})
 		}
 	}
@@ -79,10 +80,9 @@ type ShardWatch struct {
 	taken   bool       // TakeWarning has already returned the warning, which it does only once
 }
 
-// WatchShards returns a watch that warns if a node connects to a Cluster with one master, unless prefix
+// Watch makes w warn if a node connects to a Cluster with one master, unless prefix
 // has a hash tag. nodes must be unused, and come from [ParseNodes] for the URLs of set.
-func WatchShards(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) *ShardWatch {
-	w := new(ShardWatch)
+func (w *ShardWatch) Watch(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) {
 	for i, listed := range cli.ListNodes(set.URLs) {
 		nodes[i].(clusterObserver).OnClusterInfo(func(fields map[string]string) {
 			view := clusterView{plain: !listed.Shard.IsShard()} // other Cluster URLs require a hash tag
@@ -93,7 +93,6 @@ func WatchShards(nodes []redlock.Node, set cli.NodeSet, prefix cli.Prefix) *Shar
 			}
 		})
 	}
-	return w
 }
 
 // record stores warning, unless there is one already.

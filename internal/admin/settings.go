@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // minTTL is the least value of -ttl and -max-ttl.
@@ -34,6 +35,12 @@ func (s clientSettings) config() redlock.Config {
 	return cfg
 }
 
+// keepsMarker reports whether the clients keep a marker key on the node that f describes.
+func (s clientSettings) keepsMarker(f *node.Facts) bool {
+	exempt := s.AllowUnidentified && !s.Strict && f.RunID == "" && f.Discovery == ""
+	return !s.BestEffort && !exempt
+}
+
 // reportSettings records in a JSON report which flags were used.
 type reportSettings struct {
 	Nodes         string  `json:"nodes"`                     // their kind: embedded, spawn or remote
@@ -43,7 +50,7 @@ type reportSettings struct {
 	Prefix        string  `json:"prefix,omitempty"`          // the clients' key prefix
 	Fenced        bool    `json:"fenced"`                    // leases carry fencing tokens
 	Durable       bool    `json:"durable"`                   // nodes fsync every write, so restarts need no quarantine
-	Strict        bool    `json:"strict"`                    // -strict: marker keys detect a node's data loss
+	Strict        bool    `json:"strict"`                    // old or unidentified servers get no exception
 	Fair          bool    `json:"fair,omitempty"`            // waiters queue on the nodes; doctor only
 
 	AllowUnidentified bool `json:"allow_unidentified,omitempty"` // nodes may vote that hide identity or eviction policy
