@@ -166,9 +166,10 @@ func TestDoctorOnRealServers(t *testing.T) {
 		t.Cleanup(func() { p.Close() })
 		urls = append(urls, "redis://default:hunter2%20and%3A%20more%2F%40@"+p.Addr()+"/1")
 	}
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-unused", "-prefix", "p:", "-nodes", patientNodes(urls...))
 	file := t.TempDir() + "/out.json"
 	// The long node timeout allows for a busy machine.
-	args := []string{"doctor", "-durable", "-fenced", "-node-timeout", "7s", "-prefix", "p:", "-json", file, "-nodes"}
+	args := []string{"doctor", "-durable", "-fenced", "-ttl", "30s", "-node-timeout", "7s", "-prefix", "p:", "-json", file, "-nodes"}
 	text, errs, status := prog.Run(append(args, patientNodes(urls...))...)
 	object, err := os.ReadFile(file)
 	if err != nil {
@@ -199,6 +200,64 @@ func TestDoctorOnRealServers(t *testing.T) {
 	}
 }
 
+func TestDoctorNotesFirstWaitOnUnusedPrefix(t *testing.T) {
+	d, servers := newDeployment(t, 3, "app:", redisproc.Options{})
+	doctor := func(status int, want, flags string) string {
+		t.Helper()
+		return prog.Check(t, status, want, append(strings.Fields("doctor -ttl 20s -node-timeout 5s -prefix app: "+flags), "-nodes", d.nodes)...)
+	}
+	text := doctor(cli.ExitOK, "verdict: fine, 3 of 3 nodes may vote after the first client's wait, 2 are needed", "")
+	for _, want := range []string{"notes:", "each node has no valid marker key", "the first client with this key prefix will wait 32s"} {
+		if strings.Count(text, want) != 1 {
+			t.Errorf("want %q once in: %s", want, text)
+		}
+	}
+	if strings.Contains(strings.ToLower(text), "strict") {
+		t.Errorf("the report mentions a setting that is not used: %s", text)
+	}
+	doctor(cli.ExitOK, "will wait 1m0s", "-max-ttl 58s")
+	doctor(cli.ExitProblems, "verdict: NO QUORUM, 0 of 3", "-max-ttl 59s")
+	doctor(cli.ExitProblems, "verdict: NO QUORUM, 0 of 3", "-strict")
+	doctor(cli.ExitOK, "verdict: fine, 3 of 3 nodes may vote,", "-best-effort")
+	doctor(cli.ExitOK, "verdict: fine", "-fenced -fair")
+	checkUnwritten(t, servers...)
+
+	d.must(nil, servers[0].Kill())
+	doctor(cli.ExitProblems, "verdict: PROBLEMS, 2 of 3 nodes may vote after the first client's wait", "")
+	d.must(nil, servers[1].Kill())
+	doctor(cli.ExitProblems, "verdict: NO QUORUM, 0 of 3", "")
+}
+
+// checkUnwritten checks that no command has changed a key of servers since they started.
+func checkUnwritten(t *testing.T, servers ...*redisproc.TestServer) {
+	t.Helper()
+	for _, s := range servers {
+		if info := s.Do("info", "persistence"); !strings.Contains(info, "rdb_changes_since_last_save:0\r") {
+			t.Errorf("%s was written to:\n%s", s.Addr(), info)
+		}
+	}
+}
+
+func TestOneShardWarningNeedsClientsWithoutMarker(t *testing.T) {
+	for _, test := range []struct {
+		cfg   redlock.Config
+		runID string
+		warns bool
+	}{
+		{redlock.Config{}, "4770c3ef", false},
+		{redlock.Config{AllowUnidentified: true}, "4770c3ef", false},
+		{redlock.Config{AllowUnidentified: true, Strict: true}, "", false},
+		{redlock.Config{AllowUnidentified: true}, "", true},
+		{redlock.Config{BestEffort: true}, "4770c3ef", true},
+	} {
+		r := redlock.Report{Nodes: []redlock.NodeReport{{Facts: &node.Facts{RunID: test.runID, Cluster: true, ClusterNodes: 1}}}}
+		clientSettings{Config: test.cfg}.addOneShardWarnings(&r)
+		if warns := len(r.Findings) > 0; warns != test.warns {
+			t.Errorf("%+v: got the findings %q", test, r.Findings)
+		}
+	}
+}
+
 func TestDoctorWithoutStartNodesRequiresAddresses(t *testing.T) {
 	if _, err := (Doctor{}).parseFlags([]string{"-nodes", "spawn:3"}); err == nil || !strings.Contains(err.Error(), "want the addresses") {
 		t.Errorf("got error %v, want a request for addresses", err)
@@ -222,7 +281,7 @@ func TestDoctorParsesFlags(t *testing.T) {
 		{"-fair", func(s *doctorSettings) { s.Fair = true }},
 		{"-prefix lock:", func(s *doctorSettings) { s.KeyPrefix = "lock:" }},
 		{"-max-ttl 1m", func(s *doctorSettings) { s.MaxTTL = time.Minute }},
-		{"-node-timeout 7.5s", func(s *doctorSettings) { s.NodeTimeout = 7500 * time.Millisecond }},
+		{"-node-timeout 2.5s", func(s *doctorSettings) { s.NodeTimeout = 2500 * time.Millisecond }},
 		{"-json x", func(s *doctorSettings) { s.json = "x" }},
 		{"-nodes redis://h", func(s *doctorSettings) {
 			s.nodes = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h"}}
@@ -239,15 +298,16 @@ func TestDoctorParsesFlags(t *testing.T) {
 
 func TestDoctorFlagErrorsNameValidValues(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                      `flag -nodes: want the addresses of all your nodes`,
-		"-max-ttl 30":           `"30" for flag -max-ttl: want a duration from 20ms to 24h0m0s, such as 30s`,
-		"-node-timeout 0s":      `"0s" for flag -node-timeout: want a duration from 1ms to 6h0m0s, such as 50ms`,
-		"-node-timeout 8s":      `8s for flag -node-timeout: want at most a quarter of -max-ttl 30s (7.5s)`,
-		"-durable=perhaps":      `"perhaps" for -durable`,
-		"-c 3":                  `flag provided but not defined: -c`,
-		"-json":                 `flag needs an argument: -json`,
-		"-nodes redis://h more": `unexpected argument: flags must start with -`,
-		"-nodes embedded:16":    `flag -nodes: "embedded:16": want embedded:N with N from 1 to 15`,
+		"":                             `flag -nodes: want the addresses of all your nodes`,
+		"-max-ttl 30":                  `"30" for flag -max-ttl: want a duration from 20ms to 24h0m0s, such as 30s`,
+		"-node-timeout 0s":             `"0s" for flag -node-timeout: want a duration from 1ms to 6h0m0s, such as 50ms`,
+		"-node-timeout 3s":             `3s for flag -node-timeout: want at most a quarter of -ttl 10s (2.5s)`,
+		"-max-ttl 8s -node-timeout 3s": `3s for flag -node-timeout: want at most a quarter of -max-ttl 8s (2s)`,
+		"-durable=perhaps":             `"perhaps" for -durable`,
+		"-c 3":                         `flag provided but not defined: -c`,
+		"-json":                        `flag needs an argument: -json`,
+		"-nodes redis://h more":        `unexpected argument: flags must start with -`,
+		"-nodes embedded:16":           `flag -nodes: "embedded:16": want embedded:N with N from 1 to 15`,
 	} {
 		_, err := localDoctor.parseFlags(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {

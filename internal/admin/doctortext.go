@@ -192,11 +192,30 @@ func (d diagnosis) groupFindings() (all []findingGroup) {
 	return all
 }
 
+// countUnused returns the number of nodes that only await their first client, of which the audit
+// has made a mere note.
+func (d diagnosis) countUnused() (unused int) {
+	for _, n := range d.Nodes {
+		isNote := func(f redlock.Finding) bool {
+			return f.Node == n.Node && f.Severity == redlock.Note && strings.HasPrefix(f.Text, n.WhyNot)
+		}
+		if n.NeedsMarker && slices.ContainsFunc(d.Findings, isNote) {
+			unused++
+		}
+	}
+	return unused
+}
+
 // verdict returns a one-line summary of the diagnosis.
 func (d diagnosis) verdict() string {
 	counts := fmt.Sprintf("%d of %d nodes may vote, %d are needed", d.Voters, len(d.Nodes), d.Quorum)
+	hasQuorum := d.QuorumMayVote
+	if later := d.Voters + d.countUnused(); !hasQuorum && later >= d.Quorum {
+		counts = fmt.Sprintf("%d of %d nodes may vote after the first client's wait, %d are needed", later, len(d.Nodes), d.Quorum)
+		hasQuorum = true
+	}
 	switch {
-	case !d.QuorumMayVote:
+	case !hasQuorum:
 		if s := secondsUntilQuorum(d.Report); s > 0 {
 			counts += fmt.Sprintf("; after quarantine, in %v, there are enough", wholeSeconds(s))
 		}
