@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/json"
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,26 +10,30 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
+func TestInitSkipsQuarantineOnlyIfUnused(t *testing.T) {
 	t.Parallel()
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	const key = "app:" + keyname.Marker
 	with := func(args ...string) []string {
 		return append(args, "-nodes", patientNodes(urls...), "-prefix", "app:", "-max-ttl", "1h")
 	}
-	doctor := with("doctor", "-strict", "-ttl", "20s", "-node-timeout", "5s")
+	doctor := with("doctor", "-ttl", "20s", "-node-timeout", "5s")
 	text := prog.Check(t, cli.ExitProblems, "no (no marker)", doctor...)
 	if strings.Contains(text, "there are enough") {
 		t.Errorf("the doctor expects a quarantine to end that has not started: %s", text)
 	}
 	clitest.CheckCopies(t, clients, key, 0)
 
-	prog.Check(t, cli.ExitOK, "written now 3 of 3 nodes vote now", with("init")...)
+	prog.Check(t, cli.ExitOK, "0 of 3 nodes vote now, quorum is 2: locks can be acquired in 1h", with("init")...)
+	prog.Check(t, cli.ExitOK, "kept in 1h", with("init")...)
+	prog.Check(t, cli.ExitProblems, "there are enough", doctor...)
+	prog.Check(t, cli.ExitOK, "kept now 3 of 3 nodes vote now", with("init", "-unused")...)
 	marker := clients[0].Get(t.Context(), key).Val()
 	prog.Check(t, cli.ExitOK, "kept now 3 of 3 nodes vote now", with("init")...)
 	if got := clients[0].Get(t.Context(), key).Val(); got != marker || got == "" {
@@ -36,7 +41,6 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	}
 	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", doctor...)
 
-	// The other markers show that the set is not new.
 	clients[1].FlushAll(t.Context())
 	clients[2].FlushAll(t.Context())
 	out, text, status := prog.Run(with("init", "-json", "-")...)
@@ -59,9 +63,45 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", doctor...)
 }
 
+// A server that has just lost its locks looks like a new one.
+func TestInitKeepsQuarantineAfterRestart(t *testing.T) {
+	d, servers := newDeployment(t, 1, "", redisproc.Options{})
+	d.initUnusedSilently()
+	d.must(d.dial(redlock.Config{}).TryAcquire(t.Context(), "k"))
+	d.must(nil, servers[0].Restart(t.Context(), redisproc.Wipe))
+	prog.Check(t, cli.ExitOK, "0 of 1 nodes vote now", d.flags("init")...)
+	if _, err := d.dial(redlock.Config{}).TryAcquire(t.Context(), "k"); !errors.Is(err, redlock.ErrNoQuorum) {
+		t.Errorf("a second client got %v, want ErrNoQuorum", err)
+	}
+}
+
+func TestInitWritesNoMarkerWithoutRunID(t *testing.T) {
+	d, servers := newDeployment(t, 1, "{app}:", redisproc.Options{})
+	servers[0].Do("acl", "setuser", "default", "-info")
+	prog.Check(t, cli.ExitProblems, "-allow-unidentified", d.flags("init")...)
+	prog.Check(t, cli.ExitOK, "none now 1 of 1 nodes vote now", d.flags("init", "-allow-unidentified")...)
+	prog.Check(t, cli.ExitOK, "none now 1 of 1 nodes vote now", d.flags("init", "-allow-unidentified", "-unused")...)
+	if n := servers[0].Do("dbsize"); n != "0" {
+		t.Errorf("the node has %s keys, want none", n)
+	}
+	prog.Check(t, cli.ExitOK, "written in 1h", d.flags("init", "-allow-unidentified", "-strict")...)
+}
+
+// They must also serve nodes on which the default mode does not lock.
+func TestLocksAndFreeWriteNoMarker(t *testing.T) {
+	d, servers := newDeployment(t, 1, "", redisproc.Options{Args: evicting})
+	prog.Check(t, cli.ExitOK, "no locks", "locks", "-nodes", d.nodes)
+	prog.Check(t, cli.ExitFailure, "not held", "free", "-yes", "k", "-nodes", d.nodes)
+	checkUnwritten(t, servers...)
+	servers[0].Do("set", "k", mine, "ex", 3600)
+	prog.Check(t, cli.ExitOK, "freed on 1 of 1", "free", "-yes", "k", "-nodes", d.nodes)
+	if n := servers[0].Do("dbsize"); n != "0" {
+		t.Errorf("the node has %s keys, want none", n)
+	}
+}
+
 func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 	t.Parallel()
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	missing := filepath.Join(t.TempDir(), "missing")
 	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", patientNodes(append(urls, "unix://"+missing)...))
@@ -80,15 +120,15 @@ func TestLocksAndFreeSkipMarker(t *testing.T) {
 			t.Errorf("locks %q: %s", flags, text)
 		}
 	}
-	prog.Check(t, cli.ExitFailure, "marker of Config.Strict", "free", "-yes", "-nodes", urls[0], key)
-	prog.Check(t, cli.ExitFailure, "marker of Config.Strict", "free", "-yes", "-nodes", urls[0], "-prefix", "app:quorumlock:", "marker")
+	prog.Check(t, cli.ExitFailure, "is a marker", "free", "-yes", "-nodes", urls[0], key)
+	prog.Check(t, cli.ExitFailure, "is a marker", "free", "-yes", "-nodes", urls[0], "-prefix", "app:quorumlock:", "marker")
 	clitest.CheckCopies(t, clients, key, 1)
 }
 
-func TestDoctorTTLLeavesMarginWhenStrict(t *testing.T) {
+func TestDoctorTTLLeavesMargin(t *testing.T) {
 	for args, want := range map[string]time.Duration{
-		"": 30 * time.Second, "-strict": 10 * time.Second, "-strict -max-ttl 2s": 2 * time.Second, "-strict -ttl 20s": 20 * time.Second,
-		"-ttl 31s": 0, "-strict -node-timeout 3s": 0,
+		"": 10 * time.Second, "-max-ttl 2s": 2 * time.Second, "-ttl 20s": 20 * time.Second,
+		"-ttl 31s": 0, "-node-timeout 3s": 0,
 	} {
 		s, err := Doctor{}.parseFlags(append(strings.Fields(args), "-nodes", "redis://h"))
 		if (err != nil) != (want == 0) || err == nil && s.config().TTL != want {
