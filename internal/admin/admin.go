@@ -10,7 +10,7 @@
 // A copy is one node's value of a key, and a foreign value is one that quorumlock did not write.
 // An audit (redlock.Audit) checks the nodes and reports findings: notes, warnings and problems.
 //
-// With Config.Strict, each node stores a marker key, whose loss reveals that the node lost data.
+// Without Config.BestEffort, each node stores a marker key, whose loss reveals that it lost data.
 // Such a node is quarantined: it may not vote until the locks that it may have lost have expired.
 // With Config.Fair, a roster is a value that lists a lock's readers (shared leases) or the waiters
 // in its queue, and a reservation is a value that keeps a free lock for its first waiter.

@@ -40,7 +40,7 @@ var (
 	errNoQuorum   = errors.New("too few nodes replied to determine the holder")
 	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
 	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
-	errMarker     = errors.New("nothing was freed: the key is the marker of Config.Strict, not a lock; deleting it would quarantine the nodes")
+	errMarker     = errors.New("nothing was freed: the key is a marker, not a lock; deleting it while clients run can quarantine the nodes")
 	errReserved   = errors.New("nothing was freed: the lock is not held, but reserved for a waiting client; the reservation expires by itself")
 	errFairKey    = errors.New("nothing was freed: the key is a queue or the flag of Config.Fair, not a lock; it expires once no client waits")
 	errShardKey   = errors.New("nothing was freed: the key is only one shard's copy of a lock")
