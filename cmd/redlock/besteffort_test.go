@@ -32,19 +32,19 @@ func (h *host) checkBestEffortModes(flags string) {
 }
 
 func TestExecWithBestEffortLocksOnNewCache(t *testing.T) {
-	h := newHostWith(t, redisproc.Options{Args: evicting})
+	h := newUnusedHost(t, redisproc.Options{Args: evicting})
 	h.check(`redlock exec -best-effort k -- sh -c 'echo $REDLOCK_KEY $REDLOCK_FENCE'`, 0, "k 0\n")
 	if keys, err := h.client(0).Keys(t.Context(), "*marker").Result(); len(keys) > 0 || err != nil {
 		t.Errorf("got the keys %q, %v; want no marker", keys, err)
 	}
-	h.check(`redlock exec -strict k -- true`, exitNoQuorum, "-best-effort")
+	h.check(`redlock exec k -- true`, exitNoQuorum, "-best-effort")
 }
 
 func TestExecWithBestEffortExcludesInEveryMode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	newHostWith(t, redisproc.Options{Args: evicting}).checkBestEffortModes("")
+	newUnusedHost(t, redisproc.Options{Args: evicting}).checkBestEffortModes("")
 }
 
 func TestExecWithBestEffortLocksOnGroups(t *testing.T) {
@@ -67,7 +67,7 @@ func TestExecWithBestEffortStopsEarlierHolderAfterFlush(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	h := newHost(t)
+	h := newUnusedHost(t, redisproc.Options{})
 	first := h.start(`exec redlock exec -best-effort k -- sh -c 'echo $$ >held; ` + linger + `'`)
 	h.awaitNumber("held")
 	for i := range h.servers {

@@ -9,12 +9,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
 
 func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
-	clitest.RequireStrict(t)
 	version, _ := exec.Command("timeout", "--version").Output()
 	before91 := regexp.MustCompile(`coreutils\) (8\.|9\.0\b)`)
 	if !strings.Contains(string(version), "GNU") {
@@ -52,7 +50,6 @@ func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 // checkHungJob appends a job that hangs, with the given trap for SIGTERM, to a crontab's
 // command. It checks the status and output at the limit, and that another host runs the job.
 func (h *host) checkHungJob(line, trap string, status int, outputs ...string) {
-	h.check("redlock init -max-ttl 2m", 0, "locks can be acquired")
 	h.write("job", `trap "" ALRM; trap "`+trap+`" TERM; echo $$ >pid; `+linger)
 	hung := h.start(line + "sh job")
 	pid := h.awaitNumber("pid")

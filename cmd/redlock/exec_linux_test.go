@@ -39,14 +39,14 @@ func TestCommandDiesWithRedlock(t *testing.T) {
 func (h *host) startWorkers() (s *script, workers []int, daemon int) {
 	h.write("worker", `echo $$ >$1; while [ -e redlock ]; do echo old >>$2; sleep 0.02; done`)
 	h.write("job", `sleep 0.2; env -i sh worker plain log & timeout 80 sh worker timed log & setsid sh worker daemon /dev/null & wait`)
-	s = h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sh job >/dev/null 2>&1'`)
+	s = h.start(`exec redlock exec -ttl 6s k -- sh -c 'sh job >/dev/null 2>&1'`)
 	return s, []int{h.awaitNumber("plain"), h.awaitNumber("timed")}, h.awaitNumber("daemon")
 }
 
 // checkNextHolderIsAlone waits for the lock, and checks that the workers ended before that.
 func (h *host) checkNextHolderIsAlone(workers []int) {
 	h.Helper()
-	h.check(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.2'`, 0, "")
+	h.check(`redlock exec -wait 1m k -- sh -c 'echo new >>log; sleep 0.2'`, 0, "")
 	if !strings.HasSuffix(h.read("log"), "old\nnew\n") || state(workers[0]) != 'Z' || state(workers[1]) != 'Z' {
 		h.Error("a worker ran beside the next holder")
 	}
@@ -94,7 +94,7 @@ func TestExecKillsCommandWithoutItsGuardian(t *testing.T) {
 		t.Skip("depends on timing")
 	}
 	h := newHost(t)
-	s := h.start(`exec redlock exec -durable -ttl 4s k -- sh -c 'trap "" TERM; echo $$ >pid; sleep 20; echo survived >log'`)
+	s := h.start(`exec redlock exec -ttl 4s k -- sh -c 'trap "" TERM; echo $$ >pid; sleep 20; echo survived >log'`)
 	h.awaitNumber("pid")
 	h.must(syscall.Kill(s.guardian(), syscall.SIGKILL))
 	h.check(`redlock free -yes k`, 0, "freed on")
@@ -109,7 +109,7 @@ func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
 		t.Skip("depends on timing")
 	}
 	h := newHost(t)
-	s := h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sleep 80 >/dev/null 2>&1 & echo $! >pid; sleep 6; echo 1 >late; ` + linger + `'`)
+	s := h.start(`exec redlock exec -ttl 6s k -- sh -c 'sleep 80 >/dev/null 2>&1 & echo $! >pid; sleep 6; echo 1 >late; ` + linger + `'`)
 	background := h.awaitNumber("pid")
 	defer syscall.Kill(background, syscall.SIGKILL)
 	guardian := s.guardian()
@@ -128,7 +128,7 @@ func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
 
 func TestStopSignalWithoutTerminalPausesOnlyCommand(t *testing.T) {
 	h := newHost(t)
-	s := h.start(`exec redlock exec -durable k -- sh -c 'echo $$ >pid; exec sleep 90'`)
+	s := h.start(`exec redlock exec k -- sh -c 'echo $$ >pid; exec sleep 90'`)
 	pid := h.awaitNumber("pid")
 	s.signal(syscall.SIGTSTP)
 	h.awaitState(pid, 'T')
@@ -144,8 +144,8 @@ func TestLostLockKillsDescendantsInOtherGroups(t *testing.T) {
 	h.write("worker", `echo $$ >$1; `+linger)
 	h.write("job", `timeout 80 sh worker timed &
 		setsid sh worker daemon >/dev/null 2>&1 &
-		redlock exec -durable inner -- sh -c 'sh worker nested; true'`)
-	s := h.start(`redlock exec -durable -ttl 4s k -- sh job`)
+		redlock exec inner -- sh -c 'sh worker nested; true'`)
+	s := h.start(`redlock exec -ttl 4s k -- sh job`)
 	timed, nested, daemon := h.awaitNumber("timed"), h.awaitNumber("nested"), h.awaitNumber("daemon")
 	h.check(`redlock free -yes k`, 0, "freed on")
 	s.check(exitLost, "terminated the command")
@@ -158,8 +158,8 @@ func TestLostLockKillsDescendantsInOtherGroups(t *testing.T) {
 
 func TestFailedCommandKeepsLockForDescendantsInOtherGroups(t *testing.T) {
 	h := newHost(t)
-	h.write("worker", `echo $$ >pid; while [ -d /proc/$1 ]; do sleep 0.02; done; redlock exec -durable k -- true 2>/dev/null; echo $? >status`)
-	h.check(`redlock exec -durable -ttl 30s k -- sh -c 'timeout 80 sh worker $$ & until [ -e pid ]; do sleep 0.02; done; exit 3'`, 3, "")
+	h.write("worker", `echo $$ >pid; while [ -d /proc/$1 ]; do sleep 0.02; done; redlock exec k -- true 2>/dev/null; echo $? >status`)
+	h.check(`redlock exec -ttl 30s k -- sh -c 'timeout 80 sh worker $$ & until [ -e pid ]; do sleep 0.02; done; exit 3'`, 3, "")
 	if got := h.read("status"); got != "75\n" {
 		t.Errorf("another exec while the worker was running ended with %q, want 75", got)
 	}
@@ -168,7 +168,7 @@ func TestFailedCommandKeepsLockForDescendantsInOtherGroups(t *testing.T) {
 func TestSignalReachesOrphansInOtherGroups(t *testing.T) {
 	h := newHost(t)
 	h.write("worker", `trap 'echo cleaned >log; exit' TERM; echo $$ >pid; `+linger)
-	s := h.start(`exec redlock exec -durable -ttl 20s k -- sh -c 'timeout 80 sh worker 2>/dev/null; true'`)
+	s := h.start(`exec redlock exec -ttl 20s k -- sh -c 'timeout 80 sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
 	s.signal(syscall.SIGTERM)
 	s.check(143, "")
@@ -181,7 +181,7 @@ func TestInheritedChildrenAreLeftAlone(t *testing.T) {
 	h := newHost(t)
 	h.write("sidecar", `echo $$ >pid; `+linger)
 	h.check(`timeout 80 sh sidecar >/dev/null 2>&1 & until [ -e pid ]; do sleep 0.02; done
-		exec redlock exec -durable -ttl 20s k -- false`, 1, "")
+		exec redlock exec -ttl 20s k -- false`, 1, "")
 	if state(h.awaitNumber("pid")) == 'Z' {
 		t.Error("a process that the command did not start was killed")
 	}

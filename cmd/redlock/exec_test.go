@@ -10,16 +10,15 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestExecPassesArgumentsStreamsAndStatus(t *testing.T) {
-	h := newHost(t)
+	h := newHost(t, "p:")
 	h.write("plain", "echo ran")
 	for _, test := range []struct {
-		script string // X stands for "redlock exec -durable"
+		script string // X stands for "redlock exec"
 		status int
 		want   string
 	}{
@@ -44,18 +43,18 @@ func TestExecPassesArgumentsStreamsAndStatus(t *testing.T) {
 		{`X -wait 1h ` + strings.Repeat("k", 1025) + ` -- true`, 2, "the limit is 1024"},
 		{`X k -- true`, 0, ""}, // each case has released the lock
 	} {
-		h.check(strings.ReplaceAll(test.script, "X ", "redlock exec -durable "), test.status, test.want)
+		h.check(strings.ReplaceAll(test.script, "X ", "redlock exec "), test.status, test.want)
 	}
 }
 
 func TestExecReportsHeldLockOrWaits(t *testing.T) {
-	h := newHost(t)
+	h := newHost(t, "other:")
 	holder, _ := h.hold("")
 	name := fmt.Sprintf("[%d]", holder.Process.Pid)
-	h.check(`redlock exec -durable k -- echo ran`, exitHeld, name)
-	h.check(`redlock exec -durable -wait 200ms k -- echo ran`, exitHeld, name)
-	h.check(`redlock exec -durable -at-least 20s k -- echo ran`, exitHeld, "skipped: still running")
-	h.check(`redlock exec -durable -prefix other: k -- true`, 0, "")
+	h.check(`redlock exec k -- echo ran`, exitHeld, name)
+	h.check(`redlock exec -wait 200ms k -- echo ran`, exitHeld, name)
+	h.check(`redlock exec -at-least 20s k -- echo ran`, exitHeld, "skipped: still running")
+	h.check(`redlock exec -prefix other: k -- true`, 0, "")
 	h.check(`redlock locks`, 0, name)
 
 	client := h.client(0)
@@ -65,9 +64,9 @@ func TestExecReportsHeldLockOrWaits(t *testing.T) {
 	}
 	before := connections()
 	waiters := []*script{
-		h.start(`exec redlock exec -durable -wait 1m k -- test -e go`),
-		h.start(`exec redlock exec -durable -wait 1m -at-least 20s k -- test -e go`),
-		h.start(`exec redlock exec -durable -wait 1m k -- echo ran`),
+		h.start(`exec redlock exec -wait 1m k -- test -e go`),
+		h.start(`exec redlock exec -wait 1m -at-least 20s k -- test -e go`),
+		h.start(`exec redlock exec -wait 1m k -- echo ran`),
 	}
 	poll.Until(h, "the waiters to connect", func() bool { return connections() >= before+len(waiters) })
 	waiters[2].signal(syscall.SIGTERM)
@@ -80,31 +79,30 @@ func TestExecReportsHeldLockOrWaits(t *testing.T) {
 
 func TestExecReportsOutage(t *testing.T) {
 	h := newHost(t)
-	h.check(`redlock exec k -- echo ran`, exitNoQuorum, "quarantined")
+	h.check(`redlock exec -prefix unused: -wait 0 k -- echo ran`, exitNoQuorum, "quarantined")
 	h.must(h.servers[0].Kill())
-	h.check(`redlock exec -durable k -- true`, 0, "")
+	h.check(`redlock exec k -- true`, 0, "")
 	h.must(h.servers[1].Kill())
 	for _, flags := range []string{"", "-wait 100ms", "-at-least 20s", "-wait 100ms -at-least 20s"} {
-		h.check(`redlock exec -durable `+flags+` k -- echo ran`, exitNoQuorum, "connection refused")
+		h.check(`redlock exec `+flags+` k -- echo ran`, exitNoQuorum, "connection refused")
 	}
 }
 
 func TestExecRunsTickOnOneHost(t *testing.T) {
 	h := newHost(t)
-	h.check(`redlock exec -durable -at-least 30s k -- missing`, exitNotFound, "not found")
-	h.check(`for i in 1 2 3 4 5; do { redlock exec -durable -at-least 30s k -- true; echo $?; } & done | sort | xargs`,
+	h.check(`redlock exec -at-least 30s k -- missing`, exitNotFound, "not found")
+	h.check(`for i in 1 2 3 4 5; do { redlock exec -at-least 30s k -- true; echo $?; } & done | sort | xargs`,
 		0, "0 75 75 75 75\n")
-	h.check(`redlock exec -durable -at-least 30s k -- echo ran`, exitHeld, "")
-	h.check(`redlock exec -durable k -- true`, 0, "")
-	h.check(`redlock exec -durable -at-least 30s -wait 1m k -- echo ran`, exitHeld, "")
+	h.check(`redlock exec -at-least 30s k -- echo ran`, exitHeld, "")
+	h.check(`redlock exec k -- true`, 0, "")
+	h.check(`redlock exec -at-least 30s -wait 1m k -- echo ran`, exitHeld, "")
 }
 
-func TestExecWithStrictAfterInit(t *testing.T) {
-	clitest.RequireStrict(t)
+func TestExecAfterInitAndFlush(t *testing.T) {
 	h := newHost(t)
-	h.check(`redlock init -prefix p: -max-ttl 2m -fenced`, 0, "locks can be acquired\n")
-	h.check(`redlock doctor -strict -prefix p: -max-ttl 2m -fenced | grep verdict`, 0, "3 of 3 nodes may vote")
-	const run = `redlock exec -strict -prefix p: -max-ttl 2m -fenced -at-least 1m `
+	h.check(`redlock init -unused -prefix p: -max-ttl 2m -fenced`, 0, "locks can be acquired\n")
+	h.check(`redlock doctor -prefix p: -max-ttl 2m -fenced | grep verdict`, 0, "3 of 3 nodes may vote")
+	const run = `redlock exec -prefix p: -max-ttl 2m -fenced -at-least 1m `
 	h.check(run+`k -- sh -c 'test "$REDLOCK_FENCE" -gt 0'`, 0, "")
 	for i := range h.servers {
 		h.must(h.client(i).FlushAll(t.Context()).Err())
@@ -112,14 +110,13 @@ func TestExecWithStrictAfterInit(t *testing.T) {
 	h.check(run+`k -- echo ran`, exitNoQuorum, "quarantined")
 }
 
-// With -strict, the quarantine starts when the first host connects.
+// The quarantine starts when the first host connects.
 func TestExecRunsTickOnceAfterWaitingOutQuarantine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("depends on timing")
 	}
-	clitest.RequireStrict(t)
-	h := newHost(t)
-	h.check(`for i in 1 2 3; do { redlock exec -strict -max-ttl 4s -wait 1m -at-least 4s k -- true; echo $?; } & done | sort | xargs`, 0, "0 75 75\n")
+	h := newUnusedHost(t, redisproc.Options{})
+	h.check(`for i in 1 2 3; do { redlock exec -max-ttl 4s -wait 1m -at-least 4s k -- true; echo $?; } & done | sort | xargs`, 0, "0 75 75\n")
 }
 
 func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
@@ -132,7 +129,7 @@ func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
 	h.write("add", `n=$(cat count); sleep 0.02; echo $((n + 1)) >count; echo $REDLOCK_FENCE >>fences`)
 	var all []*script
 	for range processes {
-		all = append(all, h.start(strings.Repeat(`redlock exec -durable -fenced -wait 80s count -- sh add && `, rounds)+"true"))
+		all = append(all, h.start(strings.Repeat(`redlock exec -fenced -wait 80s count -- sh add && `, rounds)+"true"))
 	}
 	poll.Until(h, "the first updates", func() bool { return strings.Count(h.read("fences"), "\n") >= 5 })
 	h.must(h.servers[0].Kill())
@@ -156,7 +153,7 @@ func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
 func TestExecForwardsSignals(t *testing.T) {
 	h := newHost(t)
 	h.write("traps", `for s in INT HUP QUIT USR1 USR2; do trap "echo $s >>got" $s; done; trap 'exit 3' TERM; echo $$ >pid; `+linger)
-	s := h.start(`ulimit -c 0; exec redlock exec -durable k -- sh traps 2>/dev/null`)
+	s := h.start(`ulimit -c 0; exec redlock exec k -- sh traps 2>/dev/null`)
 	h.awaitNumber("pid")
 	for name, sig := range map[string]syscall.Signal{
 		"INT": syscall.SIGINT, "HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT, "USR1": syscall.SIGUSR1, "USR2": syscall.SIGUSR2,
@@ -166,17 +163,17 @@ func TestExecForwardsSignals(t *testing.T) {
 	}
 	s.signal(syscall.SIGTERM)
 	s.check(3, "")
-	h.check(`redlock exec -durable k -- true`, 0, "")
+	h.check(`redlock exec k -- true`, 0, "")
 }
 
 func TestExecKeepsHangupIgnored(t *testing.T) {
-	newHost(t).check(`trap '' HUP; redlock exec -durable k -- sh -c 'kill -HUP $$ $PPID; echo survived'`, 0, "survived\n")
+	newHost(t).check(`trap '' HUP; redlock exec k -- sh -c 'kill -HUP $$ $PPID; echo survived'`, 0, "survived\n")
 }
 
 func TestExecKeepsLockUntilInterruptedGroupExits(t *testing.T) {
 	h := newHost(t)
-	h.write("worker", `trap 'while kill -0 $PPID; do sleep 0.02; done; redlock exec -durable k -- true; echo $? >status; exit' TERM; echo $$ >pid; `+linger)
-	s := h.start(`exec redlock exec -durable -ttl 30s k -- sh -c 'sh worker; true' 2>/dev/null`)
+	h.write("worker", `trap 'while kill -0 $PPID; do sleep 0.02; done; redlock exec k -- true; echo $? >status; exit' TERM; echo $$ >pid; `+linger)
+	s := h.start(`exec redlock exec -ttl 30s k -- sh -c 'sh worker; true' 2>/dev/null`)
 	h.awaitNumber("pid")
 	s.signal(syscall.SIGTERM)
 	s.check(143, "")
@@ -192,9 +189,9 @@ func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 	h := newHost(t)
 	proxies, nodes := h.startProxies()
 	h.write("worker", `trap 'echo TERM >>log' TERM; echo $$ >pid; while [ -e redlock ]; do echo old >>log; sleep 0.01; done`)
-	old := h.start(`redlock exec -durable -ttl 10s -nodes '` + nodes + `' k -- sh -c 'sh worker 2>/dev/null; true'`)
+	old := h.start(`redlock exec -ttl 10s -nodes '` + nodes + `' k -- sh -c 'sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
-	next := h.start(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.3'`)
+	next := h.start(`redlock exec -wait 1m k -- sh -c 'echo new >>log; sleep 0.3'`)
 	for _, p := range proxies {
 		p.Hole(redisproc.Both)
 	}
@@ -220,11 +217,11 @@ func TestExecReportsFreedLock(t *testing.T) {
 	s.check(exitLost, "a majority of nodes no longer holds the lock")
 
 	// This command ends before the next renewal.
-	h.check(`redlock exec -durable -ttl 30s k -- redlock free -yes k`, exitLost, "lease lost")
+	h.check(`redlock exec -ttl 30s k -- redlock free -yes k`, exitLost, "lease lost")
 }
 
 func TestExecAllowsUnidentifiedNodes(t *testing.T) {
-	h := newHost(t)
+	h := newUnusedHost(t, redisproc.Options{})
 	for i := range h.servers {
 		h.must(h.client(i).Do(t.Context(), "acl", "setuser", "default", "-info").Err())
 	}
@@ -235,29 +232,29 @@ func TestExecAllowsUnidentifiedNodes(t *testing.T) {
 func TestExecReplacesOnlyHeldStatus(t *testing.T) {
 	h := newHost(t)
 	h.hold("")
-	h.check(`redlock exec -durable k -E 0 -- echo ran`, 0, "")
-	h.check(`redlock exec -durable k -E 0 -v -wait 100ms -- echo ran`, 0, "waiting up to 100ms")
-	h.check(`redlock exec -durable k -E 9 -- echo ran`, 9, "held by")
-	h.check(`redlock exec -durable other -E 0 -- sh -c 'exit 75'`, 75, "")
-	h.check(`redlock exec other -E 0 -max-ttl 1h -- echo ran`, exitNoQuorum, "quarantined")
-	h.check(`redlock exec -durable -v third -- true 2>&1 | cut -d ' ' -f 2 | xargs`, 0, "acquired released\n")
+	h.check(`redlock exec k -E 0 -- echo ran`, 0, "")
+	h.check(`redlock exec k -E 0 -v -wait 100ms -- echo ran`, 0, "waiting up to 100ms")
+	h.check(`redlock exec k -E 9 -- echo ran`, 9, "held by")
+	h.check(`redlock exec other -E 0 -- sh -c 'exit 75'`, 75, "")
+	h.check(`redlock exec other -E 0 -prefix unused: -max-ttl 1h -- echo ran`, exitNoQuorum, "quarantined")
+	h.check(`redlock exec -v third -- true 2>&1 | cut -d ' ' -f 2 | xargs`, 0, "acquired released\n")
 }
 
 func TestExecSharesLockAmongReaders(t *testing.T) {
 	h := newHost(t)
 	reader, _ := h.hold("-shared")
-	h.check(`redlock exec -durable -shared k -- true`, 0, "")
-	h.check(`redlock exec -durable k -- echo ran`, exitHeld, "held by readers")
-	h.check(`redlock exec -durable w -- redlock exec -durable -shared -wait 100ms w -- echo ran`, exitHeld, "held by")
-	h.check(`redlock exec -durable -shared -ttl 30s lost -- redlock free lost -yes`, exitLost, "lease lost")
+	h.check(`redlock exec -shared k -- true`, 0, "")
+	h.check(`redlock exec k -- echo ran`, exitHeld, "held by readers")
+	h.check(`redlock exec w -- redlock exec -shared -wait 100ms w -- echo ran`, exitHeld, "held by")
+	h.check(`redlock exec -shared -ttl 30s lost -- redlock free lost -yes`, exitLost, "lease lost")
 	h.write("go", "")
 	reader.check(0, "")
-	h.check(`redlock exec -durable k -- true`, 0, "")
+	h.check(`redlock exec k -- true`, 0, "")
 }
 
 func TestExecLimitsSlots(t *testing.T) {
 	h := newHost(t)
-	const slot = `redlock exec -durable -slots 2 k `
+	const slot = `redlock exec -slots 2 k `
 	holder, _ := h.hold("-slots 2")
 	h.check(slot+`-- printenv REDLOCK_KEY`, 0, "k:slot:")
 	h.check(slot+`-- `+slot+`-- echo ran`, exitHeld, "no free slot (2 in total)")

@@ -65,14 +65,12 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"-E 256 k -- ls":                   "from 0 to 255",
 		"k -exclusive -- ls":               "not defined: -exclusive",
 		"-nodes http://:hunter2@h k -- ls": "flag -nodes: ",
-		"-nodes redis+cluster://h k -- ls": "requires -strict",
-		"-nodes redis+cluster://h -strict k -- ls": "requires a hash tag",
+		"-nodes redis+cluster://h k -- ls": "requires a hash tag",
 
-		"-nodes redis+sentinel://h?master_name=m k -- ls": "if a rare second holder does no harm, pass -best-effort",
-		"-nodes redis+cluster://h -best-effort k -- ls":   "requires a hash tag",
-		"-best-effort -strict k -- ls":                    "-best-effort and -strict cannot be combined",
-		"-best-effort -fenced k -- ls":                    "-best-effort and -fenced cannot be combined",
-		"-best-effort -durable k -- ls":                   "-best-effort and -durable cannot be combined",
+		"-nodes redis+cluster://h -best-effort k -- ls": "requires a hash tag",
+		"-best-effort -strict k -- ls":                  "-best-effort and -strict cannot be combined",
+		"-best-effort -fenced k -- ls":                  "-best-effort and -fenced cannot be combined",
+		"-best-effort -durable k -- ls":                 "-best-effort and -durable cannot be combined",
 	} {
 		if _, err := parseExec(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: error %v, want %q", args, err, want)
@@ -80,6 +78,14 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 	}
 	if _, err := parseExec([]string{"", "--", "ls"}); err == nil || err.Error() != "KEY is empty" {
 		t.Errorf("empty key: error %v", err)
+	}
+}
+
+func TestParseExecAcceptsGroups(t *testing.T) {
+	for _, nodes := range []string{"redis+sentinel://h?master_name=m", "redis+cluster://h?shards=3"} {
+		if _, err := parseExec([]string{"-nodes", nodes, "k", "--", "ls"}); err != nil {
+			t.Errorf("%s: %v", nodes, err)
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
@@ -18,7 +17,7 @@ import (
 // as listening for its turn.
 func (h *host) enqueue(flags, command string) *script {
 	h.Helper()
-	s := h.start(`exec redlock exec -durable -fair -wait 80s ` + flags + ` k -- sh -c '` + command + `'`)
+	s := h.start(`exec redlock exec -fair -wait 80s ` + flags + ` k -- sh -c '` + command + `'`)
 	entry := regexp.MustCompile(fmt.Sprintf(` -l. .*\[%d\]\n`, s.Process.Pid))
 	for i := range h.servers {
 		c := h.client(i)
@@ -28,26 +27,16 @@ func (h *host) enqueue(flags, command string) *script {
 }
 
 func TestExecFairRunsInOrderOfArrival(t *testing.T) {
-	for _, flags := range []string{"-fenced", "-fenced -strict -max-ttl 2m"} {
-		t.Run(flags, func(t *testing.T) {
-			if testing.Short() && !strings.Contains(flags, "-strict") {
-				t.Skip("slow")
-			}
-			// A waiter that misses its turn is overtaken. Slow clocks on the servers
-			// stretch a turn from 300 ms to 15 s.
-			redisproc.RequireClock(t)
-			h := newHostWith(t, redisproc.Options{SkewedClock: true})
-			for _, s := range h.servers {
-				h.must(s.SetClockRate(0.02))
-			}
-			if strings.Contains(flags, "-strict") {
-				clitest.RequireStrict(t)
-				h.check(`redlock init -durable -fenced -max-ttl 2m`, 0, "locks can be acquired\n")
-			}
-			if got, want := h.runQueue(flags), "1 3 4 5"; got != want {
-				t.Errorf("the waiters ran in the order %s, want %s", got, want)
-			}
-		})
+	// A waiter that misses its turn is overtaken. Slow clocks on the servers
+	// stretch a turn from 300 ms to 15 s.
+	redisproc.RequireClock(t)
+	h := newUnusedHost(t, redisproc.Options{SkewedClock: true})
+	for _, s := range h.servers {
+		h.must(s.SetClockRate(0.02))
+	}
+	h.skipQuarantine("")
+	if got, want := h.runQueue("-fenced -max-ttl 2m"), "1 3 4 5"; got != want {
+		t.Errorf("the waiters ran in the order %s, want %s", got, want)
 	}
 }
 
@@ -60,7 +49,7 @@ func (h *host) runQueue(flags string) string {
 		waiters = append(waiters, h.enqueue(flags, fmt.Sprintf("echo %d >>order; echo $REDLOCK_FENCE >>fences", i)))
 	}
 	h.check(`redlock locks`, 0, "waiter 6")
-	h.check(`redlock exec -durable -fair `+flags+` k -- echo ran`, exitHeld, "held by")
+	h.check(`redlock exec -fair `+flags+` k -- echo ran`, exitHeld, "held by")
 	waiters[0].signal(syscall.SIGKILL)
 	waiters[0].check(-1, "")
 	waiters[2].signal(syscall.SIGTERM)
@@ -84,7 +73,7 @@ func TestExecFairWithAtLeastRunsTickOnce(t *testing.T) {
 	h := newHost(t)
 	holder, _ := h.hold("-fair")
 	queued := h.enqueue("", "true")
-	ticks := h.start(`for i in 1 2 3; do { redlock exec -durable -fair -wait 80s -at-least 30s k -- true; echo $?; } & done | sort | xargs`)
+	ticks := h.start(`for i in 1 2 3; do { redlock exec -fair -wait 80s -at-least 30s k -- true; echo $?; } & done | sort | xargs`)
 	h.write("go", "")
 	holder.check(0, "")
 	queued.check(0, "")
@@ -94,7 +83,7 @@ func TestExecFairWithAtLeastRunsTickOnce(t *testing.T) {
 func TestExecAcceptsAnyBraces(t *testing.T) {
 	h := newHost(t)
 	for _, key := range []string{"a}b", "{}x", "a{b", "}{"} {
-		h.check(`redlock exec -durable -fair -fenced -at-least 20s '`+key+`' -- echo ran`, 0, "ran")
+		h.check(`redlock exec -fair -fenced -at-least 20s '`+key+`' -- echo ran`, 0, "ran")
 	}
 }
 
@@ -106,7 +95,7 @@ func TestExecFairRejectsReservedNames(t *testing.T) {
 			"k:queue:{k}":        `is reserved for the queue of key "k"`,
 			"a}b:queue:242117":   `is reserved for the queue of key "a}b"`,
 		} {
-			h.check(`redlock exec -durable -fair `+flags+` '`+key+`' -- echo ran`, 2, want)
+			h.check(`redlock exec -fair `+flags+` '`+key+`' -- echo ran`, 2, want)
 		}
 	}
 }

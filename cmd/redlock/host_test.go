@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // hang is the time after which a process or a wait is considered hung.
@@ -47,11 +48,16 @@ type host struct {
 	servers []*redisproc.Server
 }
 
-// newHost starts the servers, and makes the test parallel. The servers are new, so
-// exec needs -durable or init to avoid their quarantine.
-func newHost(t *testing.T) *host { return newHostWith(t, redisproc.Options{}) }
+// newHost starts the servers, and makes the test parallel. They vote at once for the empty
+// prefix and for the given ones.
+func newHost(t *testing.T, prefixes ...string) *host {
+	h := newUnusedHost(t, redisproc.Options{})
+	h.skipQuarantine(append(prefixes, "")...)
+	return h
+}
 
-func newHostWith(t *testing.T, o redisproc.Options) *host {
+// newUnusedHost is like newHost, but leaves the servers without markers.
+func newUnusedHost(t *testing.T, o redisproc.Options) *host {
 	t.Parallel()
 	redisproc.Require(t)
 	restoreSignals()
@@ -71,6 +77,20 @@ func newHostWith(t *testing.T, o redisproc.Options) *host {
 		"GORACE=atexit_sleep_ms=0 halt_on_error=1",
 	}
 	return h
+}
+
+// skipQuarantine makes the servers vote at once for each of prefixes.
+func (h *host) skipQuarantine(prefixes ...string) {
+	h.Helper()
+	var urls []string
+	for _, s := range h.servers {
+		urls = append(urls, nodeURL(s.Addr()))
+	}
+	nodes, err := redlock.ParseNodes(urls...)
+	h.must(err)
+	for _, prefix := range prefixes {
+		h.must(redlock.InitUnused(h.Context(), nodes, redlock.Config{KeyPrefix: prefix}))
+	}
 }
 
 // nodeURL returns a URL for addr with a dial timeout that allows for a busy machine.
@@ -157,7 +177,7 @@ const linger = `while [ -e redlock ] && [ ! -e go ]; do sleep 0.02; done`
 // returns the script and the command's process ID.
 func (h *host) hold(flags string) (*script, int) {
 	h.Helper()
-	s := h.start(`exec redlock exec -durable ` + flags + ` k -- sh -c 'echo $$ >held; ` + linger + `'`)
+	s := h.start(`exec redlock exec ` + flags + ` k -- sh -c 'echo $$ >held; ` + linger + `'`)
 	return s, h.awaitNumber("held")
 }
 

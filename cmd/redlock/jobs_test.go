@@ -14,21 +14,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestExecSkipsTickOnHostWithSlowClock(t *testing.T) {
-	clitest.RequireStrict(t)
 	redisproc.RequireClock(t)
-	h := newHostWith(t, redisproc.Options{SkewedClock: true})
-	const tick = `redlock exec -strict -max-ttl 2m -wait 1m -at-least 5m k -- echo ran`
-	h.check(`redlock init -max-ttl 2m`, 0, "locks can be acquired")
+	h := newUnusedHost(t, redisproc.Options{SkewedClock: true})
+	const tick = `redlock exec -max-ttl 2m -wait 1m -at-least 5m k -- echo ran`
+	h.skipQuarantine("")
 	h.check(tick, 0, "ran")
 	for _, s := range h.servers {
 		h.must(s.StepClock(3 * time.Minute))
 	}
-	h.check(`redlock exec -strict -max-ttl 2m other -- true`, exitNoQuorum, "ahead of this machine's clock")
+	h.check(`redlock exec other -- true`, exitNoQuorum, "ahead of this machine's clock")
 	h.check(tick, exitHeld, "")
 }
 
@@ -41,7 +39,7 @@ func TestExecSkipsTickAfterWaitingLongerThanHold(t *testing.T) {
 	for _, p := range proxies {
 		p.Cut()
 	}
-	const tick = `redlock exec -durable -wait 1m -at-least 1s k `
+	const tick = `redlock exec -wait 1m -at-least 1s k `
 	late := h.start(`exec ` + tick + `-v -nodes '` + nodes + `' -- true`)
 	late.awaitOutput("waiting")
 	late.signal(syscall.SIGSTOP) // so that its retries are more than a hold apart
@@ -56,7 +54,7 @@ func TestExecSkipsTickAfterWaitingLongerThanHold(t *testing.T) {
 
 func TestExecRepeatsUntilSuccess(t *testing.T) {
 	h := newHost(t)
-	const every = `redlock exec -durable -every 32d k `
+	const every = `redlock exec -every 32d k `
 	h.check(every+`-- sh -c 'exit 3'`, 3, "")
 	h.check(every+`-- sh -c 'trap "exit 0" TERM; kill $PPID; `+linger+`' 2>/dev/null`, 0, "")
 	h.check(`redlock locks | tr -s ' '`, 0, "success – –")
@@ -90,7 +88,7 @@ func TestExecCompletesEachPeriodAlthoughHostsAreKilled(t *testing.T) {
 	for period := range 20 {
 		var hosts []*script
 		for range 3 {
-			hosts = append(hosts, h.start(fmt.Sprint(`sleep 1; exec redlock exec -durable -fenced -ttl 3s -every 1s -E 0 -v k -- sh job `, period)))
+			hosts = append(hosts, h.start(fmt.Sprint(`sleep 1; exec redlock exec -fenced -ttl 3s -every 1s -E 0 -v k -- sh job `, period)))
 		}
 		first := h.awaitNumber(fmt.Sprint("first", period))
 		h.must(syscall.Kill(first, syscall.SIGKILL))
@@ -112,8 +110,8 @@ func TestLocksShowsJobsAndFreeClearsThem(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	h := newHost(t)
-	const tick = `redlock exec -durable -prefix p: -at-least 1h 'a job' -- `
+	h := newHost(t, "p:")
+	const tick = `redlock exec -prefix p: -at-least 1h 'a job' -- `
 	h.check(tick+`false`, 1, "")
 	h.check(`redlock locks -match 'p:a job' | tr -s ' '`, 0, "1h0m0s 3 of 3\n success – – – –\n")
 	h.check(`redlock free 'a job' -yes`, 1, "similar key:  'p:a job'")
@@ -153,7 +151,6 @@ func TestLocksShowsJobsAndFreeClearsThem(t *testing.T) {
 
 // The commands of the crontab, the systemd unit and the CronJob run under the documented ACL.
 func TestDocumentedSchedules(t *testing.T) {
-	clitest.RequireStrict(t)
 	h := newHost(t)
 	find := func(page, pattern string) [][]string {
 		text, err := os.ReadFile("../../docs/" + page)
@@ -167,14 +164,14 @@ func TestDocumentedSchedules(t *testing.T) {
 	for i := range h.servers {
 		h.must(h.client(i).Do(t.Context(), acl...).Err())
 	}
-	commands := find("jobs.md", `redlock,? (exec,? -strict.*) --,? /`)
+	commands := find("jobs.md", `redlock,? (exec,? .*) --,? /`)
 	if len(commands) != 5 {
 		t.Fatalf("found %q, want 5 commands", commands)
 	}
 	for i, command := range commands {
 		flags := fmt.Sprintf(" -max-ttl 2m -prefix lock:%d:", i)
 		line := "redlock " + strings.ReplaceAll(command[1], ",", "") + flags + " -- echo ran"
-		h.check("redlock init"+flags, 0, "locks can be acquired")
+		h.check("redlock init -unused"+flags, 0, "locks can be acquired")
 		h.check(`for host in 1 2 3; do { `+line+`; echo $?; } & done 2>&1 | sort | xargs | tr '\n' .`, 0, "0 0 0 ran.")
 	}
 }
@@ -182,7 +179,7 @@ func TestDocumentedSchedules(t *testing.T) {
 func TestExecRepeatsRunWhoseLockWasFreed(t *testing.T) {
 	h := newHost(t)
 	for _, flag := range []string{"every", "at-least"} {
-		run := fmt.Sprintf(`redlock exec -durable -ttl 30s -%s 1h %[1]s -- sh -c 'touch began-%[1]s; until [ -e end-%[1]s ]; do sleep 0.01; done'`, flag)
+		run := fmt.Sprintf(`redlock exec -ttl 30s -%s 1h %[1]s -- sh -c 'touch began-%[1]s; until [ -e end-%[1]s ]; do sleep 0.01; done'`, flag)
 		holder := h.start(run)
 		h.start(`until [ -e began-`+flag+` ]; do sleep 0.01; done`).check(0, "")
 		for i := range h.servers {
@@ -190,6 +187,6 @@ func TestExecRepeatsRunWhoseLockWasFreed(t *testing.T) {
 		}
 		h.write("end-"+flag, "")
 		holder.check(exitLost, "no longer holds")
-		h.check(`redlock exec -durable -every 1h `+flag+` -- echo ran`, 0, "ran")
+		h.check(`redlock exec -every 1h `+flag+` -- echo ran`, 0, "ran")
 	}
 }

@@ -22,7 +22,7 @@ func TestExecReportsSkipOnlyIfKeyNeverExpires(t *testing.T) {
 		hash   = "hset KEY owner 1"
 		expire = "; expire KEY 3600"
 	)
-	h := newHost(t)
+	h := newHost(t, "p:")
 	for i, test := range []struct {
 		flags  string
 		stored [3]string // commands, by server
@@ -50,7 +50,7 @@ func TestExecReportsSkipOnlyIfKeyNeverExpires(t *testing.T) {
 		if test.warns {
 			want = `key "p:` + key + `" holds a value without expiry`
 		}
-		h.check("redlock exec -durable -prefix p: "+test.flags+" "+key+" -- false", 0, want)
+		h.check("redlock exec -prefix p: "+test.flags+" "+key+" -- false", 0, want)
 	}
 }
 
@@ -68,13 +68,16 @@ func (h *host) store(server int, commands string) {
 
 func TestExecKeepsStatusOfSkipWhenKeyNeverExpires(t *testing.T) {
 	h := newHost(t)
-	const tick = "redlock exec -durable -at-least 1h k -- true"
+	const tick = "redlock exec -at-least 1h k -- true"
 	h.check(tick, 0, "")
 	for server := range h.servers {
 		h.store(server, "set k data")
 	}
 	h.check(tick, exitHeld, "without expiry")
 }
+
+// isInspection reports whether r reads the TTL of the key k, and not of the marker.
+func isInspection(r redisproc.Request) bool { return r.Name() == "pttl" && r.Words[1] == "k" }
 
 func TestExecSkipsSilentlyIfInspectionFails(t *testing.T) {
 	h := newHost(t)
@@ -83,14 +86,14 @@ func TestExecSkipsSilentlyIfInspectionFails(t *testing.T) {
 	for server, p := range proxies {
 		h.store(server, "set k data")
 		p.Intercept(func(r redisproc.Request) redisproc.Verdict {
-			if r.Name() != "pttl" {
+			if !isInspection(r) {
 				return redisproc.Forward
 			}
 			dropped.Store(true)
 			return redisproc.DropRequest
 		})
 	}
-	h.check("redlock exec -durable -E 0 -nodes '"+nodes+"' k -- false", 0, "")
+	h.check("redlock exec -E 0 -nodes '"+nodes+"' k -- false", 0, "")
 	if !dropped.Load() {
 		t.Error("the key was not inspected")
 	}
@@ -113,7 +116,7 @@ func TestExecReadsExpiryOnlyFromNodesThatAnswered(t *testing.T) {
 		}
 		return redisproc.Forward
 	})
-	h.check("redlock exec -durable -E 0 -nodes '"+nodes+"' k -- false", 0, "without expiry")
+	h.check("redlock exec -E 0 -nodes '"+nodes+"' k -- false", 0, "without expiry")
 	if reads.Load() > 0 {
 		t.Error("the node that failed the inspection was asked again")
 	}
@@ -127,14 +130,14 @@ func TestSignalDuringInspectionKeepsStatusOfSkip(t *testing.T) {
 	for server, p := range proxies {
 		h.store(server, "set k data ex 3600")
 		p.Intercept(func(r redisproc.Request) redisproc.Verdict {
-			if r.Name() == "pttl" {
+			if isInspection(r) {
 				begin()
 				<-signaled
 			}
 			return redisproc.Forward
 		})
 	}
-	s := h.start("exec redlock exec -durable -E 0 -nodes '" + nodes + "' k -- false")
+	s := h.start("exec redlock exec -E 0 -nodes '" + nodes + "' k -- false")
 	select {
 	case <-inspecting:
 	case <-time.After(hang):

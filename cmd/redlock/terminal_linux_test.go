@@ -59,7 +59,7 @@ func (h *host) openTerminal(name string, args ...string) *session {
 }
 
 // newShell starts an interactive bash. Its prompt shows the last exit status, as in
-// "[0]$", and the variable X is "redlock exec -durable".
+// "[0]$", and the variable X is "redlock exec".
 func newShell(t *testing.T) *session {
 	if testing.Short() {
 		t.Skip("uses a terminal")
@@ -68,7 +68,7 @@ func newShell(t *testing.T) *session {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("bash is not installed")
 	}
-	h.env = append(h.env, "TERM=dumb", "PS1=[$?]$ ", "HISTFILE=", "X=redlock exec -durable")
+	h.env = append(h.env, "TERM=dumb", "PS1=[$?]$ ", "HISTFILE=", "X=redlock exec")
 	h.write("ask", `echo $$ >pid; while echo "ready $((n += 1))" >/dev/tty && read line </dev/tty; do echo "got $line"; [ "$line" != bye ] || exit 5; done`)
 	h.write("quiet", `echo $$ >pid; exec sleep 90`)
 	s := h.openTerminal("bash", "--norc", "--noprofile", "--noediting", "-ib")

@@ -21,8 +21,8 @@ func TestExecUsesTLSSettings(t *testing.T) {
 		h := newHost(t)
 		n := clitest.StartTLS(t, kind)
 		common := fmt.Sprintf("-max-ttl 1h -prefix '{locks}:' -nodes '%s'", n.URL)
-		exec := func(flags string) string { return "redlock exec -strict " + common + flags + " k -- echo ran" }
-		h.check("redlock init "+common+" -cacert "+n.CACert, 0, "locks can be acquired")
+		exec := func(flags string) string { return "redlock exec " + common + flags + " k -- echo ran" }
+		h.check("redlock init -unused "+common+" -cacert "+n.CACert, 0, "locks can be acquired")
 
 		h.check(exec(""), exitNoQuorum, "-cacert")
 		h.check(exec(" -wait 1m -cacert "+n.CACert), 0, "ran")
@@ -48,8 +48,8 @@ func TestExecOnShards(t *testing.T) {
 	h := newHost(t)
 	n := clitest.StartTLS(t, "cluster")
 	flags := fmt.Sprintf(" -max-ttl 1h -cacert %s -nodes '%s&shards=3' ", n.CACert, n.URL)
-	exec := "redlock exec -strict" + flags
-	h.check("redlock init"+flags, 0, "3 of 3 nodes vote now")
+	exec := "redlock exec" + flags
+	h.check("redlock init -unused"+flags, 0, "3 of 3 nodes vote now")
 	h.check(exec+"-wait 1m nightly -- redlock locks -cacert "+n.CACert+" -nodes '"+n.URL+"&shards=3'", 0, "nightly")
 	h.check(exec+"-wait 1m k -- "+exec+"-E 42 k -- true", 42, `"k": held by`)
 	h.check(exec+"-prefix '{locks}:' k -- true", cli.ExitUsage, "remove the braces")

@@ -56,7 +56,7 @@ func TestOutputUsesProgramName(t *testing.T) {
 
 // The timeouts are an hour, so only the interrupt can end a command.
 func TestInterruptEndsWaitForReply(t *testing.T) {
-	for _, line := range []string{"doctor -max-ttl 4h -node-timeout 1h", "init", "locks", "free -yes k"} {
+	for _, line := range []string{"doctor -max-ttl 4h -ttl 4h -node-timeout 1h", "init", "locks", "free -yes k"} {
 		t.Run(strings.Fields(line)[0], func(t *testing.T) {
 			t.Parallel()
 			mute, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})

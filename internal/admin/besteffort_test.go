@@ -58,14 +58,13 @@ func TestLocksAndFreeServeBestEffortOnGroups(t *testing.T) {
 	}
 	t.Parallel()
 	redisproc.Require(t)
-	for _, d := range startGroups(t, evicting...) {
+	for _, d := range startGroups(t, redisproc.SentinelOptions{Replicas: -1, DownAfter: time.Hour, Args: evicting}, evicting...) {
 		d.checkLocksAndFree()
 	}
 }
 
 func TestInitWritesOnlyWithoutBestEffort(t *testing.T) {
 	t.Parallel()
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	with := func(line string) []string { return append(strings.Fields(line), "-nodes", patientNodes(urls...)) }
 	prog.Check(t, cli.ExitOK, "nothing was written", with("init -best-effort")...)
@@ -89,6 +88,6 @@ func TestInitWritesOnlyWithoutBestEffort(t *testing.T) {
 		}
 	}
 
-	prog.Check(t, cli.ExitOK, "written", with("init -strict")...)
+	prog.Check(t, cli.ExitOK, "written", with("init")...)
 	clitest.CheckCopies(t, clients, keyname.Marker, 3)
 }

@@ -56,7 +56,8 @@ func listLocks(t *testing.T, urls []string, flags ...string) (l lockList) {
 
 func fairLocker(t *testing.T, urls []string, name string) *redlock.Locker {
 	t.Helper()
-	l, err := redlock.Dial([]string{patientNodes(urls...)}, redlock.Config{Fair: true, Name: name, DurableNodes: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: 30 * time.Second})
+	prog.Check(t, cli.ExitOK, "locks can be acquired", "init", "-unused", "-nodes", patientNodes(urls...))
+	l, err := redlock.Dial([]string{patientNodes(urls...)}, redlock.Config{Fair: true, Name: name, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,12 +292,11 @@ func TestFreeReadersScriptSetsTTLAndKeepsOtherValues(t *testing.T) {
 }
 
 func TestInitIgnoresKeysOfFair(t *testing.T) {
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	for _, c := range clients {
 		setWaiters(t, c, "k", "w")
 	}
-	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-max-ttl", "1h", "-nodes", patientNodes(urls...))
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-unused", "-max-ttl", "1h", "-nodes", patientNodes(urls...))
 	clitest.CheckCopies(t, clients, "k:queue:{k}", 3)
 }
 
@@ -305,7 +305,7 @@ func TestDoctorChecksFairOnGroups(t *testing.T) {
 		t.Skip("slow")
 	}
 	clitest.RequireStrict(t)
-	sentinel, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{Replicas: -1, DownAfter: time.Hour})
+	sentinel, err := redisproc.StartSentinelGroup(t.Context(), safeSentinel)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -330,11 +330,11 @@ func TestDoctorChecksFairOnGroups(t *testing.T) {
 		}
 		flags := []string{"-nodes", url, "-prefix", "{l}:", "-max-ttl", "1h"}
 		doctor := func() string {
-			out, _, _ := prog.Run(append([]string{"doctor", "-strict", "-fair", "-ttl", "20s", "-node-timeout", "5s"}, flags...)...)
+			out, _, _ := prog.Run(append([]string{"doctor", "-fair", "-ttl", "20s", "-node-timeout", "5s"}, flags...)...)
 			return strings.Join(strings.Fields(out), " ")
 		}
 		setUser("on", ">p", "~*", "resetchannels", "+@all", "-publish")
-		prog.Check(t, cli.ExitOK, "1 of 1 nodes vote now", append([]string{"init"}, flags...)...)
+		prog.Check(t, cli.ExitOK, "1 of 1 nodes vote now", append([]string{"init", "-unused"}, flags...)...)
 		if text := doctor(); !strings.Contains(text, "waiters poll: ACL SETUSER … +publish &quorumlock:*") || !strings.Contains(text, "1 of 1 nodes may vote") {
 			t.Errorf("%s: %s", url, text)
 		}

@@ -43,7 +43,6 @@ type deployment struct {
 
 func newDeployment(t *testing.T, n int, prefix string, o redisproc.Options) (deployment, []*redisproc.TestServer) {
 	t.Parallel()
-	clitest.RequireStrict(t)
 	var servers []*redisproc.TestServer
 	var urls []string
 	for range n {
@@ -202,7 +201,6 @@ func TestInitUnusedTellsLocksFromOtherKeys(t *testing.T) {
 
 func TestInitUnusedIgnoresWaiters(t *testing.T) {
 	t.Parallel()
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	setWaiters(t, clients[0], "k", "w")
 	clitest.SetKey(t, clients[0], "k", string(node.Reserved), time.Hour)
@@ -268,7 +266,7 @@ func TestInitUnusedFindsLocksInGroups(t *testing.T) {
 	}
 	t.Parallel()
 	clitest.RequireStrict(t)
-	for _, d := range startGroups(t) {
+	for _, d := range startGroups(t, safeSentinel) {
 		others := []string{"other:" + d.prefix}
 		if strings.Contains(d.nodes, "shards=3") { // these put the tag elsewhere in the same name
 			others = append(others, d.prefix[:1], d.prefix+"k")
@@ -283,16 +281,19 @@ func TestInitUnusedFindsLocksInGroups(t *testing.T) {
 		d.initUnused(cli.ExitProblems, refusal)
 		d.must(nil, l.Close(t.Context()))
 		d.initUnusedSilently()
-		d.must(d.dial(redlock.Config{Strict: true}).Acquire(t.Context(), "held"))
+		d.must(d.dial(redlock.Config{}).Acquire(t.Context(), "held"))
 		d.initUnusedSilently()
 	}
 }
 
-// startGroups returns a Sentinel group, one slot of a Cluster, and three shards of it.
-// args are further arguments for their servers.
-func startGroups(t *testing.T, args ...string) []deployment {
+// safeSentinel describes the smallest Sentinel group whose master votes by default.
+var safeSentinel = redisproc.SentinelOptions{Replicas: 1, DownAfter: time.Hour, Args: []string{"--min-replicas-to-write", "1"}}
+
+// startGroups returns the Sentinel group that o describes, one slot of a Cluster, and three shards of
+// it. args are further arguments for the Cluster's servers.
+func startGroups(t *testing.T, o redisproc.SentinelOptions, args ...string) []deployment {
 	t.Helper()
-	sentinel, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{Replicas: -1, DownAfter: time.Hour, Args: args})
+	sentinel, err := redisproc.StartSentinelGroup(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}

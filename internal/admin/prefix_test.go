@@ -45,16 +45,15 @@ func TestLocksPrefersPatternWithoutPrefix(t *testing.T) {
 }
 
 func TestInitAndDoctorReadPrefixFromEnvironment(t *testing.T) {
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	t.Setenv(cli.NodesEnv, patientNodes(urls...))
 	t.Setenv(cli.PrefixEnv, "lock:")
 	const heading = `prefix "lock:" from REDLOCK_PREFIX`
-	prog.Check(t, cli.ExitOK, heading, "init", "-max-ttl", "1h")
+	prog.Check(t, cli.ExitOK, heading, "init", "-unused", "-max-ttl", "1h")
 	clitest.CheckCopies(t, clients, "lock:"+keyname.Marker, 3)
 	clitest.CheckCopies(t, clients, keyname.Marker, 0)
 
-	doctor := []string{"doctor", "-strict", "-max-ttl", "1h", "-ttl", "20s", "-node-timeout", "5s"}
+	doctor := []string{"doctor", "-max-ttl", "1h", "-ttl", "20s", "-node-timeout", "5s"}
 	prog.Check(t, cli.ExitOK, heading, doctor...)
 	if text := prog.Check(t, cli.ExitProblems, "no marker", append(doctor, "-prefix", "")...); strings.Contains(text, cli.PrefixEnv) {
 		t.Errorf("the report names a variable that was overridden: %s", text)
@@ -62,7 +61,6 @@ func TestInitAndDoctorReadPrefixFromEnvironment(t *testing.T) {
 }
 
 func TestCommandsWarnOfPrefixAndUseItUnchanged(t *testing.T) {
-	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	t.Setenv(cli.NodesEnv, patientNodes(urls[0]))
 	t.Setenv(cli.PrefixEnv, "lock:\r")

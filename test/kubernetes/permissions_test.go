@@ -27,23 +27,18 @@ func TestUserMayUseEveryFeature(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for features := range 8 {
+	for features := range 4 {
 		cfg := patientConfig()
-		cfg.Strict, cfg.Fenced, cfg.Fair = features&1 != 0, features&2 != 0, features&4 != 0
+		cfg.Fenced, cfg.Fair = features&1 != 0, features&2 != 0
 		cfg.KeyPrefix = fmt.Sprint(features, ":")
-		t.Run(fmt.Sprintf("Strict=%t,Fenced=%t,Fair=%t", cfg.Strict, cfg.Fenced, cfg.Fair), func(t *testing.T) {
-			if cfg.Strict {
-				if err := redlock.Init(t.Context(), nodes, cfg); err != nil {
-					t.Fatal(err)
-				}
-			}
+		t.Run(fmt.Sprintf("Fenced=%t,Fair=%t", cfg.Fenced, cfg.Fair), func(t *testing.T) {
 			checkLocking(t, cfg, pods)
 			checkAudit(t, cfg, nodes)
 		})
 	}
 	for _, fair := range []bool{false, true} {
 		cfg := patientConfig()
-		cfg.BestEffort, cfg.Fenced, cfg.DurableNodes, cfg.Fair = true, false, false, fair
+		cfg.BestEffort, cfg.Fenced, cfg.Fair = true, false, fair
 		cfg.KeyPrefix = fmt.Sprint("best-effort-", fair, ":")
 		t.Run(fmt.Sprintf("BestEffort,Fair=%t", fair), func(t *testing.T) {
 			checkLocking(t, cfg, pods)
@@ -79,9 +74,6 @@ func checkLocking(t *testing.T, cfg redlock.Config, pods []*pod) {
 // checkAudit waits until all nodes vote and Audit has only notes.
 func checkAudit(t *testing.T, cfg redlock.Config, nodes []redlock.Node) {
 	t.Helper()
-	// The pods do not persist, so Audit would object to DurableNodes. A short MaxTTL
-	// ends their first quarantine instead.
-	cfg.DurableNodes, cfg.TTL, cfg.MaxTTL, cfg.NodeTimeout = false, time.Second, time.Second, 250*time.Millisecond
 	poll.NoError(waitContext(t), t, func() error {
 		report, err := redlock.Audit(t.Context(), nodes, cfg)
 		if err != nil {

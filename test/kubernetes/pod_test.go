@@ -133,17 +133,21 @@ func nodeList(t *testing.T, pods ...*pod) string {
 	return strings.Join(urls, ",")
 }
 
-// patientConfig returns settings for fenced locks. DurableNodes skips the
-// quarantine of new servers, and the long timeouts allow for a busy machine.
+// patientConfig returns settings for fenced locks. The long timeouts allow for a busy machine.
 func patientConfig() redlock.Config {
-	return redlock.Config{
-		Fenced: true, DurableNodes: true, TTL: 10 * time.Minute, MaxTTL: 10 * time.Minute, NodeTimeout: 30 * time.Second,
-	}
+	return redlock.Config{Fenced: true, TTL: 10 * time.Minute, MaxTTL: 10 * time.Minute, NodeTimeout: 30 * time.Second}
 }
 
-// dial returns a Locker for pods, and closes it at the end of the test.
+// dial returns a Locker for pods, which vote at once, and closes it at the end of the test.
 func dial(t *testing.T, cfg redlock.Config, pods ...*pod) *redlock.Locker {
 	t.Helper()
+	nodes, err := redlock.ParseNodes(nodeList(t, pods...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := redlock.InitUnused(t.Context(), nodes, redlock.Config{KeyPrefix: cfg.KeyPrefix, BestEffort: cfg.BestEffort}); err != nil {
+		t.Fatal(err)
+	}
 	locker, err := redlock.Dial([]string{nodeList(t, pods...)}, cfg)
 	if err != nil {
 		t.Fatal(err)

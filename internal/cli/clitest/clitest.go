@@ -81,8 +81,8 @@ func StartRedis(t *testing.T) (clients []*redis.Client, urls []string) {
 	return clients, urls
 }
 
-// RequireStrict skips the test if the server executable is too old for Config.Strict. If there is
-// none, it skips or fails the test, as [redisproc.Require] does.
+// RequireStrict skips the test if the server executable is too old for Config.Strict, and so for
+// Sentinel and Cluster. If there is none, it skips or fails the test, as [redisproc.Require] does.
 func RequireStrict(t *testing.T) {
 	t.Helper()
 	redisproc.Require(t)

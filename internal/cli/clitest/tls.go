@@ -51,7 +51,11 @@ func StartTLS(t *testing.T, kind string) TLSNode {
 		t.Cleanup(func() { c.Close() })
 		n = TLSNode{URL: "rediss+cluster://" + c.Addrs()[0] + query, CACert: c.CAFile(), config: c.TLSConfig(), members: c.Members()}
 	} else {
-		g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{TLS: true, Replicas: -1, DownAfter: time.Hour})
+		o := redisproc.SentinelOptions{TLS: true, Replicas: -1, DownAfter: time.Hour}
+		if kind == "sentinel" {
+			o.Replicas, o.Args = 1, []string{"--min-replicas-to-write", "1"}
+		}
+		g, err := redisproc.StartSentinelGroup(t.Context(), o)
 		must(t, err)
 		t.Cleanup(func() { g.Close() })
 		n = TLSNode{URL: "rediss://" + g.Members()[0].Addr() + query, CACert: g.CAFile(), config: g.TLSConfig(), members: g.Members()}
