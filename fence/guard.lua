@@ -3,8 +3,9 @@
 -- positive decimal integer below 2^53. The remaining KEYS and ARGV belong to the
 -- appended script. All keys must be in the same hash slot.
 -- Returns the error "STALEFENCE <highest>" if the stored token is higher, the
--- error "NOFENCE <reason>" if the stored token or ARGV[1] is invalid, and
--- otherwise the result of the appended script.
+-- error "NOFENCE <reason>" if the stored token or ARGV[1] is invalid or if KEYS[1]
+-- is missing on a server that reports that it can evict the key, and otherwise the
+-- result of the appended script.
 -- An equal token belongs to the same lease, so the check is safe to run twice.
 do
   -- Require digits: tonumber also accepts 'nan', which would never be stale.
@@ -12,12 +13,30 @@ do
   local function fence(text)
     return text and string.find(text, '^%d+$') and tonumber(text) < 9007199254740992 and tonumber(text)
   end
+  -- Returns the policy by which the server can evict a key without a TTL, if INFO shows one.
+  local function eviction()
+    if redis.acl_check_cmd then -- from Redis 7; unlike a denied call, it is not logged
+      local known, allowed = pcall(redis.acl_check_cmd, 'INFO', 'memory')
+      if not (known and allowed) then
+        return nil
+      end
+    else
+      pcall(redis.replicate_commands) -- a script that is replicated as text may not write after INFO
+    end
+    local info = redis.pcall('INFO', 'memory')
+    return type(info) == 'string' and not string.find(info, '\nmaxmemory:0') and string.match(info, '\nmaxmemory_policy:(allkeys%S*)')
+  end
   local comes = fence(ARGV[1])
-  local last = fence(redis.call('GET', KEYS[1]) or '0')
+  local stored = redis.call('GET', KEYS[1])
+  local last = fence(stored or '0')
+  local policy = not stored and eviction()
   if not comes or comes == 0 then
     return redis.error_reply('NOFENCE ARGV[1] is not a valid fencing token')
   elseif not last then
     return redis.error_reply('NOFENCE KEYS[1] does not contain a valid fencing token')
+  elseif policy then
+    return redis.error_reply('NOFENCE KEYS[1] is missing, and may have been evicted (maxmemory-policy ' .. policy ..
+      '): set maxmemory-policy to noeviction or a volatile policy')
   elseif comes < last then
     return redis.error_reply('STALEFENCE ' .. string.format('%.0f', last))
   end

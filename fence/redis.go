@@ -11,8 +11,11 @@ import (
 //go:embed guard.lua
 var guard string
 
-// staleReply is the error code that guard.lua returns for a stale token.
-const staleReply = "STALEFENCE"
+// The error codes of guard.lua.
+const (
+	staleReply   = "STALEFENCE" // the token is stale
+	unknownReply = "NOFENCE"    // the highest token is unknown
+)
 
 // Redis protects data in Redis or Valkey from writes with stale fencing tokens.
 // It is a function, supplied by the caller, that runs a Lua script on the
@@ -34,6 +37,11 @@ const staleReply = "STALEFENCE"
 // Redis can lose the highest token and then accept a stale one. This can happen
 // after a failover to a lagging replica, or after a restart unless the server
 // persists every write.
+//
+// The server must not evict the key, so maxmemory-policy must be noeviction or a
+// volatile policy. Under an allkeys policy with a memory limit, a missing key is an
+// error, even on a resource's first use. That check is skipped if scripts cannot
+// run INFO.
 type Redis func(ctx context.Context, script string, keys []string, args ...any) (any, error)
 
 // Claim records fencing token t at key, so that all lower tokens are rejected
@@ -53,8 +61,8 @@ func (r Redis) Claim(ctx context.Context, key string, t Token) error {
 // Run atomically checks fencing token t, records it at key and runs script. It
 // returns the script's result as returned by r. If key holds a higher token,
 // Run changes nothing and returns an error wrapping [ErrStale]. If key holds a
-// value that is not a fencing token, Run changes nothing and returns the
-// server's error.
+// value that is not a fencing token, or may have been evicted, Run changes nothing
+// and returns an error wrapping the server's.
 //
 // KEYS[1] is key and ARGV[1] is t, so the script's keys start at KEYS[2] and
 // its args at ARGV[2]. For example, this script sets a string:
@@ -84,6 +92,9 @@ func (r Redis) Run(ctx context.Context, key string, t Token, script string, keys
 	reply, err := r(ctx, whole, append([]string{key}, keys...), append([]any{t.String()}, args...)...)
 	if err != nil && strings.Contains(err.Error(), staleReply) {
 		return nil, fmt.Errorf("%w: write to %q with token %s: %w", ErrStale, key, t, err)
+	}
+	if err != nil && strings.Contains(err.Error(), unknownReply) {
+		return nil, fmt.Errorf("fence: write to %q with token %s: %w", key, t, err)
 	}
 	return reply, err
 }

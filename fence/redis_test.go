@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -22,12 +23,12 @@ const (
 
 // guarded starts a Redis server for the test and returns a client and a guard
 // for it.
-func guarded(t *testing.T) (*redis.Client, fence.Redis) {
+func guarded(t *testing.T, args ...string) (*redis.Client, fence.Redis) {
 	t.Helper()
 	redisproc.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	server, err := redisproc.Start(ctx, redisproc.Options{})
+	server, err := redisproc.Start(ctx, redisproc.Options{Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +38,11 @@ func guarded(t *testing.T) (*redis.Client, fence.Redis) {
 			t.Error(err)
 		}
 	})
-	return client, func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+	return client, guardOn(client)
+}
+
+func guardOn(client redis.Scripter) fence.Redis {
+	return func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
 		return redis.NewScript(script).Run(ctx, client, keys, args...).Result()
 	}
 }
@@ -73,6 +78,127 @@ func TestRedisRejectsStaleToken(t *testing.T) {
 		holds(t, client, stock, step.then)
 	}
 	holds(t, client, stockFence, "42")
+}
+
+func do(t *testing.T, client *redis.Client, command ...any) {
+	t.Helper()
+	if err := client.Do(t.Context(), command...).Err(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// isEvictionError reports whether err refuses a write to stockFence because that key may have been evicted.
+func isEvictionError(err error) bool {
+	return redis.HasErrorPrefix(err, "NOFENCE") && !errors.Is(err, fence.ErrStale) &&
+		strings.Contains(err.Error(), stockFence) && strings.Contains(err.Error(), "set maxmemory-policy to noeviction")
+}
+
+func TestRedisRejectsStaleTokenAfterEviction(t *testing.T) {
+	client, guard := guarded(t, "--maxmemory-policy", "allkeys-lru")
+	if err := guard.Claim(t.Context(), stockFence, 42); err != nil {
+		t.Fatal(err)
+	}
+	do(t, client, "config", "set", "maxmemory", "1")
+	poll.Until(t, "the eviction of the token", func() bool {
+		return strings.Contains(client.Info(t.Context(), "stats").Val(), "evicted_keys:1\r")
+	})
+	do(t, client, "config", "set", "maxmemory", "100mb")
+
+	_, err := guard.Run(t.Context(), stockFence, 41, set, []string{stock}, "late")
+	if !isEvictionError(err) || !strings.Contains(err.Error(), "allkeys-lru") {
+		t.Errorf("token 41 after 42: got %v, want an error that names the key, the policy and the fix", err)
+	}
+	holds(t, client, stock, "")
+	holds(t, client, stockFence, "")
+}
+
+func TestRedisNeedsTokenKeyOnlyIfServerCanEvictIt(t *testing.T) {
+	client, guard := guarded(t)
+	for _, test := range []struct {
+		policy, limit string
+		evicts        bool
+	}{
+		{"noeviction", "100mb", false},
+		{"volatile-lru", "100mb", false}, // the key has no TTL
+		{"allkeys-lru", "0", false},
+		{"allkeys-lru", "100mb", true},
+		{"allkeys-lfu", "100mb", true},
+		{"allkeys-random", "100mb", true},
+	} {
+		do(t, client, "config", "set", "maxmemory-policy", test.policy)
+		do(t, client, "config", "set", "maxmemory", test.limit)
+		do(t, client, "del", stockFence)
+		if err := guard.Claim(t.Context(), stockFence, 41); isEvictionError(err) != test.evicts || (err != nil) != test.evicts {
+			t.Errorf("%+v, without the key: got %v", test, err)
+		}
+		do(t, client, "set", stockFence, 41)
+		if err := guard.Claim(t.Context(), stockFence, 42); err != nil {
+			t.Errorf("%+v, with the key: %v", test, err)
+		}
+	}
+}
+
+// A script that is replicated as text may not write after INFO. Redis 7 has no such scripts.
+func TestRedisWritesAfterReadingPolicy(t *testing.T) {
+	client, guard := guarded(t)
+	if redisproc.MajorVersion(t) < 7 {
+		do(t, client, "debug", "lua-always-replicate-commands", 0)
+	}
+	if _, err := guard.Run(t.Context(), stockFence, 42, set, []string{stock}, "first"); err != nil {
+		t.Error(err)
+	}
+	holds(t, client, stock, "first")
+}
+
+func TestRedisWorksWithoutInfo(t *testing.T) {
+	t.Run("denied", func(t *testing.T) {
+		client, guard := guarded(t)
+		do(t, client, "acl", "setuser", "default", "-info")
+		if err := guard.Claim(t.Context(), stockFence, 42); err != nil {
+			t.Error(err)
+		}
+		denials, err := client.Do(t.Context(), "acl", "log").Slice()
+		canAsk := redisproc.MajorVersion(t) >= 7
+		if err != nil || canAsk && len(denials) > 0 {
+			t.Errorf("ACL LOG = %v, %v; want no denial", denials, err)
+		}
+	})
+	t.Run("removed", func(t *testing.T) {
+		client, guard := guarded(t, "--rename-command", "info", "")
+		if err := guard.Claim(t.Context(), stockFence, 42); err != nil {
+			t.Error(err)
+		}
+		holds(t, client, stockFence, "42")
+	})
+}
+
+func TestRedisChecksPolicyOnCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	redisproc.Require(t)
+	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{
+		Replicas: -1, NodeTimeout: time.Minute, Args: []string{"--maxmemory", "100mb"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
+	defer client.Close()
+	guard := guardOn(client)
+	if _, err := guard.Run(t.Context(), stockFence, 42, set, []string{stock}, "first"); err != nil {
+		t.Fatal(err)
+	}
+	master, err := client.MasterForKey(t.Context(), stockFence)
+	if err != nil {
+		t.Fatal(err)
+	}
+	do(t, master, "config", "set", "maxmemory-policy", "allkeys-lru")
+	do(t, master, "del", stockFence)
+	if err := guard.Claim(t.Context(), stockFence, 41); !isEvictionError(err) {
+		t.Errorf("got %v, want an error about eviction", err)
+	}
 }
 
 // The stale holder writes between the new holder's read and write. The stale
