@@ -68,7 +68,7 @@ func ExampleNodes() {
 func ExampleNode_Flush() {
 	// func TestFlushDoesNotAdmitSecondHolder(t *testing.T)
 	synctest.Test(t, func(t *testing.T) {
-		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Strict: true}
+		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{}
 		mine, theirs := nodes.Locker(t, cfg), nodes.Locker(t, cfg)
 		if _, err := mine.TryAcquire(t.Context(), "stock:book"); err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func ExampleNode_Flush() {
 		synctest.Wait() // let the lock reach the last node too
 		nodes[0].Flush()
 		nodes[1].Flush()
-		// Without Strict, this call would succeed, and the lock would have two holders.
+		// With BestEffort, this call would succeed, and the lock would have two holders.
 		if _, err := theirs.TryAcquire(t.Context(), "stock:book"); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v, want ErrNoQuorum", err)
 		}

@@ -29,15 +29,15 @@ func wantVoters(t *testing.T, locker *redlock.Locker, voters int) {
 	}
 }
 
-func TestNewNodesVoteImmediatelyWithStrict(t *testing.T) {
-	strict := redlock.Config{Strict: true, NodeTimeout: 2 * time.Second}
+func TestNewNodesVoteImmediately(t *testing.T) {
+	patient := redlock.Config{NodeTimeout: 2 * time.Second}
 	for name, test := range map[string]func(*testing.T){
 		"several configurations": func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
-			wantVoters(t, nodes.Locker(t, redlock.Config{NodeTimeout: strict.NodeTimeout}), 3)
+			wantVoters(t, nodes.Locker(t, redlock.Config{Strict: true, NodeTimeout: patient.NodeTimeout}), 3)
 			for _, prefix := range []string{"", "app:", "{locks}:"} {
 				for _, maxTTL := range []time.Duration{10 * time.Second, 365 * 24 * time.Hour, 0} {
-					cfg := strict
+					cfg := patient
 					cfg.KeyPrefix, cfg.MaxTTL, cfg.Fenced = prefix, maxTTL, maxTTL == 0
 					wantVoters(t, nodes.Locker(t, cfg), 3)
 				}
@@ -46,20 +46,20 @@ func TestNewNodesVoteImmediatelyWithStrict(t *testing.T) {
 		"subsets": func(t *testing.T) {
 			nodes := redlocktest.NewNodes(5)
 			for _, subset := range []redlocktest.Nodes{nodes[:3], nodes[1:4], nodes[:4], nodes[4:]} {
-				wantVoters(t, subset.Locker(t, strict), len(subset))
+				wantVoters(t, subset.Locker(t, patient), len(subset))
 			}
 		},
 		"a node is down": func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			nodes[0].Down()
-			wantVoters(t, nodes.Locker(t, strict), 2)
+			wantVoters(t, nodes.Locker(t, patient), 2)
 			nodes[0].Up()
-			wantVoters(t, nodes.Locker(t, strict), 3)
+			wantVoters(t, nodes.Locker(t, patient), 3)
 		},
 		"another node has lost its data": func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			nodes[0].Wipe()
-			wantVoters(t, nodes.Locker(t, strict), 2)
+			wantVoters(t, nodes.Locker(t, patient), 2)
 		},
 	} {
 		t.Run(name, test)
@@ -67,22 +67,22 @@ func TestNewNodesVoteImmediatelyWithStrict(t *testing.T) {
 	}
 }
 
-func TestNodeVotesAfterUpWithStrict(t *testing.T) {
+func TestNodeVotesAfterUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		nodes[0].Down()
-		locker := nodes.Locker(t, redlock.Config{Strict: true})
+		locker := nodes.Locker(t, redlock.Config{})
 		time.Sleep(time.Hour)
-		nodes.Locker(t, redlock.Config{Strict: true}) // must not reset the age of the markers
+		nodes.Locker(t, redlock.Config{}) // must not reset the age of the markers
 		nodes[0].Up()
 		time.Sleep(time.Second)
 		wantVoters(t, locker, 3)
 	})
 }
 
-func TestStrictRefusesIncompatibleSubset(t *testing.T) {
+func TestNodeRefusesIncompatibleSubset(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Strict: true}
+		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{}
 		wantVoters(t, nodes.Locker(t, cfg), 3)
 		if _, err := nodes[:1].Locker(t, cfg).TryAcquire(t.Context(), "k"); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("TryAcquire on one of three nodes: got %v, want ErrNoQuorum", err)
@@ -92,7 +92,7 @@ func TestStrictRefusesIncompatibleSubset(t *testing.T) {
 
 // In each case, one Locker holds a lock when two of three nodes lose it. A second
 // Locker, created before or after the fault, then tries to acquire it.
-func TestFaultsAdmitSecondHolderOnlyWithoutStrict(t *testing.T) {
+func TestFaultsAdmitSecondHolderOnlyWithBestEffort(t *testing.T) {
 	const twoHolders redlock.QuarantineCause = ""
 	step := func(n *redlocktest.Node) { n.StepClock(6 * time.Second); n.StepClock(6 * time.Second) }
 	wipe, flush, failover := (*redlocktest.Node).Wipe, (*redlocktest.Node).Flush, (*redlocktest.Node).Failover
@@ -103,18 +103,17 @@ func TestFaultsAdmitSecondHolderOnlyWithoutStrict(t *testing.T) {
 		before, after redlock.QuarantineCause
 	}{
 		{"Wipe", wipe, redlock.Config{}, node.CauseRestart, node.CauseRestart},
-		{"Wipe", wipe, redlock.Config{Strict: true}, node.CauseRestart, node.CauseRestart},
-		{"Wipe of durable nodes", wipe, redlock.Config{DurableNodes: true}, twoHolders, twoHolders},
-		{"Wipe of durable nodes", wipe, redlock.Config{DurableNodes: true, Strict: true}, node.CauseRestart, node.CauseRestart},
-		{"Flush", flush, redlock.Config{}, twoHolders, twoHolders},
-		{"Flush", flush, redlock.Config{Strict: true}, node.CauseDataLoss, node.CauseNewMarker},
-		{"Failover", failover, redlock.Config{}, node.CauseRestart, twoHolders},
-		{"Failover", failover, redlock.Config{Strict: true}, node.CauseFailover, node.CauseFailover},
-		{"StepClock", step, redlock.Config{}, twoHolders, twoHolders},
-		{"StepClock", step, redlock.Config{Strict: true}, node.CauseClockJump, node.CauseClockJump},
+		{"Wipe of durable nodes", wipe, redlock.Config{DurableNodes: true}, node.CauseRestart, node.CauseRestart},
+		{"Flush", flush, redlock.Config{}, node.CauseDataLoss, node.CauseNewMarker},
+		{"Failover", failover, redlock.Config{}, node.CauseFailover, node.CauseFailover},
+		{"StepClock", step, redlock.Config{}, node.CauseClockJump, node.CauseClockJump},
+		{"Wipe with BestEffort", wipe, redlock.Config{BestEffort: true}, twoHolders, twoHolders},
+		{"Flush with BestEffort", flush, redlock.Config{BestEffort: true}, twoHolders, twoHolders},
+		{"Failover with BestEffort", failover, redlock.Config{BestEffort: true}, twoHolders, twoHolders},
+		{"StepClock with BestEffort", step, redlock.Config{BestEffort: true}, twoHolders, twoHolders},
 	} {
 		for created, want := range map[string]redlock.QuarantineCause{"before": test.before, "after": test.after} {
-			t.Run(fmt.Sprintf("%s, Strict %t, created %s", test.name, test.cfg.Strict, created), func(t *testing.T) {
+			t.Run(test.name+", created "+created, func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					nodes := redlocktest.NewNodes(3)
 					holder := nodes.Locker(t, test.cfg)
@@ -164,8 +163,8 @@ func TestFaultsAdmitSecondHolderOnlyWithoutStrict(t *testing.T) {
 	}
 }
 
-// A loss must not be hidden even if no Strict Locker has used the key prefix yet.
-func TestFirstStrictLockerSeesEarlierLoss(t *testing.T) {
+// A loss must not be hidden even if no Locker has used the key prefix yet.
+func TestFirstLockerSeesEarlierLoss(t *testing.T) {
 	for name, fault := range map[string]func(*redlocktest.Node){
 		"Wipe": (*redlocktest.Node).Wipe, "Flush": (*redlocktest.Node).Flush, "Failover": (*redlocktest.Node).Failover,
 	} {
@@ -173,7 +172,7 @@ func TestFirstStrictLockerSeesEarlierLoss(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(1)
 				fault(nodes[0])
-				locker := nodes.Locker(t, redlock.Config{Strict: true, DurableNodes: true})
+				locker := nodes.Locker(t, redlock.Config{DurableNodes: true})
 				if _, err := locker.TryAcquire(t.Context(), "k"); !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("TryAcquire: got %v, want ErrNoQuorum", err)
 				}

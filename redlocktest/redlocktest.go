@@ -11,6 +11,9 @@
 //	mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 //	nodes[0].Down()
 //
+// A node that loses its keys, or whose clock jumps ahead, is quarantined like a real
+// one. With [redlock.Config.BestEffort] it is not, so the lock can get a second holder.
+//
 // The nodes also support package jobs, semaphores, and [redlock.Config.Fair], which
 // shared locks need:
 //
@@ -58,26 +61,29 @@ func NewNodes(n int) Nodes {
 // When the test ends, all nodes are brought back up and the Locker is closed.
 //
 // If cfg.Clock is nil, the Locker follows package time, including the fake
-// clock of a [testing/synctest] bubble.
+// clock of a [testing/synctest] bubble. Otherwise the clock may have any date and
+// rate. It then times the Locker's leases and quarantines, while keys still expire by
+// package time. Only with cfg.Strict is a node quarantined for being ahead of that clock.
 //
-// With cfg.Strict, a node that has never lost its data behaves as if
-// [redlock.Init] had provisioned it, so it votes immediately. The other rules of
-// Strict apply as on real servers: a node refuses a Locker whose number of nodes
-// is incompatible with an earlier one's, and is quarantined if its clock is ahead
-// of cfg.Clock.
+// A node that has never lost its data votes immediately, as after [redlock.InitUnused].
+// Like a real one, it refuses a Locker whose number of nodes is incompatible with that
+// of an earlier Locker with the same key prefix.
 func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	t.Helper()
+	var followed clock.Clock // the clock that the nodes seem to follow, if not their own
 	if cfg.Clock == nil {
 		c := clock.NewSkewed(1)
 		c.Step(time.Since(c.Now().Wall())) // match the wall clock that the rest of the test sees
 		cfg.Clock = c
+	} else if !cfg.Strict {
+		followed = cfg.Clock
 	}
 	var nodes []redlock.Node
 	for _, node := range n {
 		if !cfg.BestEffort {
 			node.mem.Provision(cfg.KeyPrefix+keyname.Marker, len(n))
 		}
-		nodes = append(nodes, node.mem)
+		nodes = append(nodes, node.mem.WayFor(followed))
 	}
 	locker, err := redlock.New(nodes, cfg)
 	if err != nil {

@@ -85,7 +85,8 @@ func TestTryAcquireWithNodeFaults(t *testing.T) {
 		{"two are slow", redlock.Config{}, []step{on(slow, 0, 1)}, redlock.ErrNoQuorum},
 		{"two are wiped", redlock.Config{}, []step{on(wipe, 0, 1), wait(time.Second)}, redlock.ErrNoQuorum},
 		{"quarantine has ended", redlock.Config{}, []step{on(wipe, 0, 1), wait(time.Minute)}, nil},
-		{"DurableNodes skips quarantine", redlock.Config{DurableNodes: true}, []step{on(wipe, 0, 1), wait(time.Second)}, nil},
+		{"two durable nodes are wiped", redlock.Config{DurableNodes: true}, []step{on(wipe, 0, 1), wait(time.Second)}, redlock.ErrNoQuorum},
+		{"BestEffort skips quarantine", redlock.Config{BestEffort: true}, []step{on(wipe, 0, 1), wait(time.Second)}, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
