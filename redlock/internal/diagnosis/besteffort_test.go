@@ -27,7 +27,7 @@ func TestJudgeWithBestEffort(t *testing.T) {
 		"clock ahead": {func(a *Answer) { a.Facts.Clock.AheadMS = 5000 }, []string{flush, "note: has a clock that is 5s ahead"}},
 		"Redis 5":     {func(a *Answer) { a.Facts.RedisVersion = "5.0.14" }, []string{"note: runs redis", flush}},
 		"marker": {func(a *Answer) { a.Marker = markerOf(*a, 60, 3) },
-			[]string{"warning: has a marker of Config.Strict under this prefix", flush}},
+			[]string{"warning: has a marker key under this prefix", flush}},
 		"marker on a shard": {func(a *Answer) { a.Marker, a.Facts.Slot, a.Facts.FullCoverage = markerOf(*a, 60, 3), 10918, "no" },
 			[]string{`delete the key "lock:{ql2-gmrs}quorumlock:marker"`, flush}},
 		"unknown cluster size": {func(a *Answer) { a.Facts.Cluster = true }, []string{"warning: is in cluster mode", flush}},
@@ -38,6 +38,7 @@ func TestJudgeWithBestEffort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, r := goodNodes(3), defaultRules
 			r.BestEffort, r.KeyPrefix = true, "lock:"
+			a[1].Marker = node.Marker{TTL: -2}
 			test.change(&a[1])
 			var got []string
 			for _, f := range judgeFacts(a, r).Findings {
@@ -50,14 +51,13 @@ func TestJudgeWithBestEffort(t *testing.T) {
 	}
 }
 
-func TestDemandsForStrictOrAllowUnidentifiedNameBestEffort(t *testing.T) {
+func TestRefusalsThatBestEffortLiftsNameIt(t *testing.T) {
 	for name, change := range map[string]func(f *node.Facts, r *Rules){
-		"sentinel":             func(f *node.Facts, _ *Rules) { f.Role = "sentinel" },
-		"cluster member":       func(f *node.Facts, _ *Rules) { f.Cluster, f.ClusterNodes = true, 6 },
 		"unknown cluster size": func(f *node.Facts, _ *Rules) { f.Cluster = true },
 		"unidentified":         func(f *node.Facts, _ *Rules) { f.RunID = "" },
-		"replicated":           func(f *node.Facts, _ *Rules) { f.Replicas = 1 },
-		"evicting":             func(f *node.Facts, r *Rules) { r.Strict, f.MaxMemoryPolicy = true, "volatile-lru" },
+		"replaceable":          func(f *node.Facts, _ *Rules) { f.Discovery = "sentinel" },
+		"evicting":             func(f *node.Facts, _ *Rules) { f.MaxMemoryPolicy = "volatile-lru" },
+		"outdated, replicated": func(f *node.Facts, _ *Rules) { f.NeedsReplicas, f.RedisVersion = true, "6.0.16" },
 		"outdated":             func(f *node.Facts, r *Rules) { r.Strict, f.RedisVersion = true, "6.0.16" },
 		"Dragonfly":            func(f *node.Facts, r *Rules) { r.Strict, f.Server, f.RunID = true, "dragonfly", "" },
 	} {

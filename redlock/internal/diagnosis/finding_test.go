@@ -79,7 +79,7 @@ func TestOffsetFromMedian(t *testing.T) {
 
 func TestReportSurvivesJSON(t *testing.T) {
 	a := goodNodes(3)
-	a[1].Facts.UptimeS = 3
+	restart(&a[1], 3)
 	a[1].Facts.Refused = []string{"client|kill"}
 	a[2].Facts, a[2].Err = nil, errors.New("gone")
 	report := judgeFacts(a, defaultRules)

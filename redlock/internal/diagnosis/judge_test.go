@@ -19,7 +19,7 @@ import (
 // defaultRules applies unless a test overrides it.
 var defaultRules = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second}, NodeTimeout: 50 * time.Millisecond, Prefixed: true}
 
-// goodNodes returns the answers of n healthy, durable nodes.
+// goodNodes returns the answers of n healthy, durable nodes with old markers.
 func goodNodes(n int) (answers []Answer) {
 	for i := range n {
 		answers = append(answers, Answer{Node: fmt.Sprint("n", i+1), Facts: &node.Facts{
@@ -29,15 +29,27 @@ func goodNodes(n int) (answers []Answer) {
 			RoundTripMS: 0.2,
 			Clock:       &node.ClockFacts{WithinMS: 0.1},
 		}})
+		answers[i].Marker = markerOf(answers[i], 3600, n)
 	}
 	return answers
 }
 
-// judgeFacts calls Judge after giving each answer the Peer that its facts imply.
+// restart gives a the marker that a client wrote when the node restarted, age seconds ago.
+func restart(a *Answer, age int64) { a.Facts.UptimeS, a.Marker = age, markerOf(*a, age, 3) }
+
+// metBefore makes a the answer of a node that the Locker has accepted as another process.
+func metBefore(a *Answer) {
+	a.Met, a.Run, a.MarkerID = true, "old", protocol.MarkerID(a.Marker)
+	a.Marker = markerOf(Answer{Facts: &node.Facts{RunID: a.Run}}, 3600, 3)
+}
+
+// judgeFacts calls Judge after giving each answer the Peer and Traits that its facts imply.
 func judgeFacts(answers []Answer, r Rules) *audit.Report {
 	for i, a := range answers {
-		if a.Facts != nil {
-			answers[i].Peer, answers[i].Connected = peerOf(a.Facts), judgedAt
+		if f := a.Facts; f != nil {
+			answers[i].Peer, answers[i].Connected = peerOf(f), judgedAt
+			answers[i].Traits.NeedsReplicas = f.NeedsReplicas
+			answers[i].Traits.WritesAlone = f.Discovery == "sentinel" || f.ClusterShards == 1 && f.ClusterNodes > 1
 		}
 	}
 	return Judge(answers, r)
@@ -86,7 +98,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "13", []string{
 			"problem n2: rejects this client: NOAUTH Authentication required.: configure the node's password",
 		}},
-		"sentinel": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "sentinel" }, "13", []string{"problem n2: is a sentinel: use a redis+sentinel:// URL with Config.Strict"}},
+		"sentinel": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "sentinel" }, "13", []string{"problem n2: is a sentinel: use a redis+sentinel:// URL, or the address of an independent master"}},
 		"replica": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "replica" }, "13", []string{
 			"problem n2: is a replica: replace it with an independent master",
 		}},
@@ -99,14 +111,14 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"unknown cluster size": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster = true }, "13", []string{
 			"problem n2: is in cluster mode but does not report the cluster size: ACL SETUSER … +cluster|info",
 		}},
-		"unknown cluster size, AllowUnidentified": {func(a []Answer, r *Rules) { a[1].Facts.Cluster, r.Anonymous = true, true }, "123", []string{
-			"warning n2: is in cluster mode but does not report the cluster size, so it may serve only some keys",
+		"unknown cluster size, AllowUnidentified": {func(a []Answer, r *Rules) { a[1].Facts.Cluster, r.Anonymous = true, true }, "13", []string{
+			"problem n2: is not a voter: it may spread keys over several shards, and its marker key covers only one: put a hash tag",
 		}},
 		"two names, one server": {func(a []Answer, _ *Rules) { a[2].Facts.RunID = a[0].Facts.RunID }, "12", []string{
 			"problem n3: is the same server as n1: replace one of the two addresses",
 		}},
 		"two names, one server, second name admitted first": {func(a []Answer, _ *Rules) {
-			a[2].Facts.RunID = a[0].Facts.RunID
+			a[2].Facts.RunID, a[2].Marker = a[0].Facts.RunID, a[0].Marker
 			a[0].Met, a[0].Barred, a[0].Standing = true, true, errors.New("not a voter: it is n3")
 			a[2].Met = true
 		}, "23", []string{
@@ -130,22 +142,23 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "123", []string{
 			"warning n2: does not report its identity, but votes because Config.AllowUnidentified is set; restarts",
 		}},
-		"just restarted": {func(a []Answer, _ *Rules) { a[1].Facts.UptimeS = 31 }, "13", []string{
+		"just restarted": {func(a []Answer, _ *Rules) { restart(&a[1], 31) }, "13", []string{
 			"problem n2: is quarantined for 1s more: restarted 31s ago, MaxTTL 30s: wait; clients may still hold locks",
 		}},
-		"negative uptime":                {func(a []Answer, _ *Rules) { a[1].Facts.UptimeS = -5 }, "13", []string{"problem n2: is quarantined for 32s more: "}},
-		"restarted just long enough ago": {func(a []Answer, _ *Rules) { a[1].Facts.UptimeS = 32 }, "123", nil},
-		"low uptime, already admitted":   {func(a []Answer, _ *Rules) { a[1].Facts.UptimeS, a[1].Met = 1, true }, "123", nil},
+		"negative uptime":                {func(a []Answer, _ *Rules) { restart(&a[1], -5) }, "13", []string{"problem n2: is quarantined for 32s more: "}},
+		"restarted just long enough ago": {func(a []Answer, _ *Rules) { restart(&a[1], 32) }, "123", nil},
+		"low uptime, already admitted":   {func(a []Answer, _ *Rules) { restart(&a[1], 1); a[1].Met = true }, "123", nil},
 		"quarantined by the Locker": {func(a []Answer, _ *Rules) {
-			a[1].Met, a[1].Standing = true, fmt.Errorf("wrapped: %w", &node.QuarantineError{For: 2500 * time.Millisecond, Why: "had its data replaced 29s ago", MaxTTL: 30 * time.Second})
+			a[1].Met, a[1].Standing = true, fmt.Errorf("wrapped: %w", &node.QuarantineError{For: 2500 * time.Millisecond, Why: "lost its data 29s ago", MaxTTL: 30 * time.Second})
 		}, "13", []string{
-			"problem n2: is quarantined for 3s more: had its data replaced 29s ago, MaxTTL 30s: wait",
+			"problem n2: is quarantined for 3s more: lost its data 29s ago, MaxTTL 30s: wait",
 		}},
-		"restart seen only by the audit": {func(a []Answer, _ *Rules) { a[1].Met, a[1].Run = true, "another run id" }, "13", []string{
+		"restart seen only by the audit": {func(a []Answer, _ *Rules) { metBefore(&a[1]) }, "13", []string{
 			"problem n2: is quarantined for 32s more: restarted since it was last contacted, MaxTTL 30s",
 		}},
 		"durable: restart seen only by the audit": {func(a []Answer, r *Rules) {
-			a[1].Met, a[1].Run, r.Durable = true, "another run id", true
+			metBefore(&a[1])
+			r.Durable = true
 		}, "123", nil},
 		"reachable, but Locker disconnected": {func(a []Answer, _ *Rules) { a[1].Met, a[1].Standing = true, errors.New("not connected: reset") }, "13", []string{
 			"problem n2: is not connected: reset: audit again shortly",
@@ -159,7 +172,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"read-only": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedWrites = "MISCONF no space" }, "13", []string{
 			"problem n2: rejects writes (MISCONF no space): check the node's log",
 		}},
-		"read-only and quarantined": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedWrites, a[1].Facts.UptimeS = "MISCONF no space", 1 }, "13", []string{
+		"read-only and quarantined": {func(a []Answer, _ *Rules) { restart(&a[1], 1); a[1].Facts.RefusedWrites = "MISCONF no space" }, "13", []string{
 			"problem n2: rejects writes",
 		}},
 		"TakeOver fails": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedScripts = map[string]string{"swap": "ERR syntax error"} }, "123", []string{
@@ -177,11 +190,17 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}},
 		"EVAL unknown": {func(a []Answer, _ *Rules) {
 			a[1].Facts.Refused, a[1].Facts.Unknown = []string{"mget", "eval"}, []string{"eval"}
-		}, "123", []string{
-			"problem n2: does not allow this user to run mget, eval, which the lock needs: ACL SETUSER … +mget; to enable EVAL, remove rename-command from",
+		}, "13", []string{
+			"problem n2: does not allow this user to run mget, eval: ACL SETUSER … +mget; to enable EVAL, remove rename-command from",
 		}},
-		"MGET denied": {func(a []Answer, _ *Rules) { a[1].Facts.Refused = []string{"mget"} }, "123", []string{
+		"MGET denied": {func(a []Answer, _ *Rules) { a[1].Facts.Refused = []string{"mget"} }, "13", []string{
+			"problem n2: does not allow this user to run mget: ACL SETUSER … +mget",
+		}},
+		"MGET denied, no marker needed": {func(a []Answer, r *Rules) {
+			a[1].Facts.RunID, a[1].Facts.Refused, r.Anonymous = "", []string{"mget"}, true
+		}, "123", []string{
 			"problem n2: does not allow this user to run mget, which the lock needs: ACL SETUSER … +mget",
+			"warning n2: does not report its identity, but votes because",
 		}},
 		"PING denied": {func(a []Answer, _ *Rules) { a[1].Facts.Refused = []string{"ping"} }, "123", nil},
 		"PING and INFO denied": {func(a []Answer, r *Rules) {
@@ -211,8 +230,8 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}},
 
 		// Eviction and persistence.
-		"evicting": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 100<<20, "volatile-ttl" }, "123", []string{
-			"warning n2: evicts keys when its memory is full (maxmemory 100 MiB, maxmemory-policy volatile-ttl), so two clients",
+		"evicting": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 100<<20, "volatile-ttl" }, "13", []string{
+			"problem n2: is not a voter: it can evict locks (maxmemory-policy volatile-ttl): set maxmemory-policy to noeviction",
 		}},
 		"a policy without a limit": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 0, "allkeys-lru" }, "123", nil},
 		"a limit without a policy": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory = 1 << 30 }, "123", nil},
@@ -224,7 +243,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"synced every second":     {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "everysec" }, "123", []string{"note n2: may lose locks on restart (appendfsync is everysec)"}},
 		"unknown persistence":     {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "" }, "123", []string{}},
 		"durable: confirmed":      {func(_ []Answer, r *Rules) { r.Durable = true }, "123", []string{}},
-		"durable: just restarted": {func(a []Answer, r *Rules) { a[1].Facts.UptimeS, r.Durable = 1, true }, "123", []string{}},
+		"durable: just restarted": {func(a []Answer, r *Rules) { metBefore(&a[1]); a[1].Met, a[1].Facts.UptimeS, r.Durable = false, 1, true }, "123", []string{}},
 		"durable: memory only": {func(a []Answer, r *Rules) {
 			a[1].Facts.Persistence.AppendOnly, r.Durable = "no", true
 		}, "123", []string{"problem n2: can lose locks on restart (appendonly is no), but Config.DurableNodes is set: set"}},
@@ -232,7 +251,8 @@ func TestJudgeReportsFindings(t *testing.T) {
 			a[1].Facts.Persistence, r.Durable = node.Persistence{AppendOnly: "no"}, true
 		}, "123", []string{"problem n2: can lose locks on restart (appendonly is no), but Config.DurableNodes is set: unset"}},
 		"durable: restarted without its file": {func(a []Answer, r *Rules) {
-			a[1].Met, a[1].Run, a[1].Facts.Persistence.AppendOnly, r.Durable = true, "another run id", "no", true
+			metBefore(&a[1])
+			a[1].Facts.Persistence.AppendOnly, r.Durable = "no", true
 		}, "13", []string{"problem n2: is quarantined for 32s more: restarted since", "problem n2: can lose locks on restart"}},
 		"durable: synced every second": {func(a []Answer, r *Rules) { a[1].Facts.Persistence.AppendFsync, r.Durable = "everysec", true }, "123", []string{"problem n2: can lose locks on restart (appendfsync is everysec)"}},
 		"durable: no fsync on rewrite": {func(a []Answer, r *Rules) { a[1].Facts.Persistence.NoFsyncOnRewrite, r.Durable = "yes", true }, "123", []string{"problem n2: can lose locks on restart (no-appendfsync-on-rewrite is yes)"}},
@@ -259,7 +279,10 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"high latency":     {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 25.1 }, "123", []string{"warning n2: has a round-trip time of at least 25.1ms, more than half of Config.NodeTimeout (50ms), so many"}},
 		"too far":          {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 51 }, "13", []string{"problem n2: has a round-trip time of at least 51ms, so no reply arrives within"}},
 		"latency at limit": {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 25 }, "123", nil},
-		"clock ahead":      {func(a []Answer, _ *Rules) { a[1].Facts.Clock.AheadMS = 1200 }, "123", []string{"warning n2: has a clock that is 1.2s ahead of the others: synchronize it (ntpd, chrony); locks expire early"}},
+		"clock ahead": {func(a []Answer, _ *Rules) { a[1].Facts.Clock.AheadMS = 1200 }, "13", []string{
+			"problem n2: is quarantined for 32s more: was 1.2s ahead of this machine's clock",
+			"warning n2: has a clock that is 1.2s ahead of the others: synchronize it (ntpd, chrony); locks expire early",
+		}},
 		"clock behind, fenced": {func(a []Answer, r *Rules) { a[1].Facts.Clock.AheadMS, r.Fenced = -1200, true }, "123", []string{
 			"warning n2: has a clock that is 1.2s behind the others: synchronize it (ntpd, chrony); after a node loses data",
 		}},
@@ -268,9 +291,17 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"one clock unknown":     {func(a []Answer, _ *Rules) { a[1].Facts.Clock = nil }, "123", nil},
 		"this machine's clock": {func(a []Answer, _ *Rules) {
 			for _, a := range a {
+				a.Facts.Clock.AheadMS = -9000
+			}
+		}, "123", []string{"warning : this machine's clock is 9s ahead of the nodes' clocks: synchronize it"}},
+		"this machine's clock is behind": {func(a []Answer, _ *Rules) {
+			for _, a := range a {
 				a.Facts.Clock.AheadMS = 9000
 			}
-		}, "123", []string{"warning : this machine's clock is 9s behind the nodes' clocks: synchronize it"}},
+		}, "", []string{
+			"problem n1: is quarantined", "problem n2: is quarantined", "problem n3: is quarantined", "problem : 0 of 3 nodes may vote",
+			"warning : this machine's clock is 9s behind the nodes' clocks: synchronize it",
+		}},
 		"all clocks unknown": {func(a []Answer, _ *Rules) {
 			for _, a := range a {
 				a.Facts.Clock = nil
@@ -282,6 +313,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 			test.change(a, &r)
 			got := judgeFacts(a, r)
 			wantFindings(t, got, test.want)
+			wantNoBlameOfStrict(t, got, r)
 			var voters string
 			for i, n := range got.Nodes {
 				if n.Votes {
@@ -310,5 +342,12 @@ func wantFindings(t *testing.T, r *audit.Report, want []string) {
 	}
 	if !slices.EqualFunc(got, want, strings.HasPrefix) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
+	}
+}
+
+func wantNoBlameOfStrict(t *testing.T, report *audit.Report, r Rules) {
+	t.Helper()
+	if text := fmt.Sprint(report.Findings); !r.Strict && strings.Contains(text, "Strict") {
+		t.Errorf("the findings mention Strict, which is not set: %s", text)
 	}
 }

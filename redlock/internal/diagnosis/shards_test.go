@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
+const upgrade = "note: if two of the three masters fail over within 32s, as in an upgrade"
+
 func TestCheckShards(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(n []audit.NodeReport)
@@ -28,23 +30,25 @@ func TestCheckShards(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nodes := goodShards()
 			test.change(nodes)
+			if f := nodes[0].Facts; f == nil || f.ClusterShards == 3 {
+				test.want = append(test.want, upgrade)
+			}
 			wantParts(t, shardFindings(defaultRules, nodes), test.want)
 		})
 	}
 }
 
 func TestCheckShardsGivesRemediesForManagedClusters(t *testing.T) {
-	strict, bestEffort, nodes := defaultRules, defaultRules, goodShards()
-	strict.Strict, bestEffort.BestEffort = true, true
-	const upgrade = "note: if two of the three masters fail over within 32s, as in an upgrade"
-	wantParts(t, shardFindings(strict, nodes), []string{upgrade})
+	bestEffort, nodes := defaultRules, goodShards()
+	bestEffort.BestEffort = true
+	wantParts(t, shardFindings(defaultRules, nodes), []string{upgrade})
 	wantParts(t, shardFindings(bestEffort, nodes), nil)
 
 	nodes[1].Facts.Master = "m1"
 	wantParts(t, shardFindings(bestEffort, nodes), []string{"note: slots 1 and 2 share the master m1, so locking pauses while it fails over"})
-	wantParts(t, shardFindings(strict, nodes), []string{"blocks CLUSTER SETSLOT, as ElastiCache does, restore a backup", upgrade})
+	wantParts(t, shardFindings(defaultRules, nodes), []string{"blocks CLUSTER SETSLOT, as ElastiCache does, restore a backup", upgrade})
 	nodes[1].Facts.Persistence.AppendFsync = "everysec" // CONFIG is allowed
-	if got := shardFindings(strict, nodes)[0]; !strings.HasSuffix(got, "move slot 2 to a master that has none of the three") {
+	if got := shardFindings(defaultRules, nodes)[0]; !strings.HasSuffix(got, "move slot 2 to a master that has none of the three") {
 		t.Errorf("got %q, want only the advice to move the slot", got)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// strictRules give a quarantine of 12 s.
-var strictRules = Rules{MaxTTL: 10 * time.Second, Strict: true}
+// testRules give a quarantine of 12 s.
+var testRules = Rules{MaxTTL: 10 * time.Second}
 
 const testID = minMarkerID + 1000
 
@@ -21,7 +21,7 @@ func storedMarker(id int64, age time.Duration, fields string) node.Marker {
 	return node.Marker{Value: fmt.Sprint("1 ", id, " ", fields), TTL: id - age.Milliseconds()}
 }
 
-func strictVoters(r Rules, nodes int, now clock.Instant) *Voters {
+func newTestVoters(r Rules, nodes int, now clock.Instant) *Voters {
 	return NewVoters(make([]string, nodes), r, now)
 }
 
@@ -29,7 +29,7 @@ func strictVoters(r Rules, nodes int, now clock.Instant) *Voters {
 func describePlan(t *testing.T, next node.Marker, err error) string {
 	t.Helper()
 	if barred, ok := errors.AsType[*BarredError](err); ok {
-		return map[Bar]string{NodeCount: "count", UnknownMarker: "unknown"}[barred.Bar]
+		return map[Bar]string{NodeCount: "count", UnknownMarker: "unknown", OtherKind: "other kind"}[barred.Bar]
 	}
 	m, err := parseMarker(next.Value)
 	switch {
@@ -75,12 +75,13 @@ func TestPlanMarker(t *testing.T) {
 		"extra field":           {found: storedMarker(testID, 0, "a - 12000 3 x"), peer: a, want: "unknown"},
 		"negative wait":         {found: storedMarker(testID, 0, "a - -1 3"), peer: a, want: "unknown"},
 		"small ID":              {found: storedMarker(7, 0, "a - 12000 3"), peer: a, want: "unknown"},
+		"plain client's claim":  {found: PlainClaim, peer: a, want: "other kind"},
 		"application data":      {found: node.Marker{Value: "hello", TTL: -1}, peer: a, want: "unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := strictRules
+			r := testRules
 			r.Durable = test.durable
-			v := strictVoters(r, 3, clock.Instant{})
+			v := newTestVoters(r, 3, clock.Instant{})
 			v.nodes[0].marker.id = test.known
 			next, err := v.PlanMarker(0, test.peer, test.found)
 			if got := describePlan(t, next, err); got != test.want {
@@ -100,7 +101,7 @@ func TestPlanMarkerComparesNodeCounts(t *testing.T) {
 		{3, 1, "count"}, {1, 3, "count"}, {3, 5, "count"}, {5, 3, "count"}, {5, 2, "count"},
 	} {
 		found := storedMarker(testID, 0, fmt.Sprint("a - 0 ", test.stored))
-		next, err := strictVoters(strictRules, test.own, clock.Instant{}).PlanMarker(0, node.Peer{RunID: "a"}, found)
+		next, err := newTestVoters(testRules, test.own, clock.Instant{}).PlanMarker(0, node.Peer{RunID: "a"}, found)
 		if got := describePlan(t, next, err); got != test.want {
 			t.Errorf("%d nodes against %d: got %q, want %q", test.own, test.stored, got, test.want)
 		}
@@ -108,63 +109,43 @@ func TestPlanMarkerComparesNodeCounts(t *testing.T) {
 }
 
 func TestPlanInit(t *testing.T) {
-	young := node.Peer{RunID: "a", Uptime: 11 * time.Second}
+	a, missing := node.Peer{RunID: "a", Uptime: time.Hour}, node.Marker{TTL: -2}
 	for name, test := range map[string]struct {
-		peer  node.Peer
-		found node.Marker
-		want  string // for the first node, which is always new, and the second
+		peer         node.Peer
+		found        node.Marker
+		want, unused string // the plans of PlanInit and PlanInitUnused
 	}{
-		"all new":         {peer: young, want: "new a - 0 2, new a - 0 2"},
-		"one old":         {peer: node.Peer{RunID: "b", Uptime: 12 * time.Second}, want: "new a - 12000 2, new b - 12000 2"},
-		"negative uptime": {peer: node.Peer{RunID: "b", Uptime: -time.Second}, want: "new a - 12000 2, new b - 12000 2"},
-		"one promoted":    {peer: node.Peer{RunID: "b", ReplicationID: "r"}, want: "new a - 12000 2, new b r 12000 2"},
-		"one marked":      {peer: young, found: storedMarker(testID, 0, "old - 0 2"), want: "new a - 12000 2, keep"},
-		"other count":     {peer: young, found: storedMarker(testID, 0, "a - 0 5"), want: "new a - 12000 2, count"},
+		"long uptime":     {a, missing, "new a - 12000 2", "new a - 0 2"},
+		"just started":    {node.Peer{RunID: "a"}, missing, "new a - 12000 2", "new a - 0 2"},
+		"promoted":        {node.Peer{RunID: "a", ReplicationID: "r"}, missing, "new a r 12000 2", "new a r 0 2"},
+		"needs no marker": {node.Peer{}, missing, "keep", "keep"},
+		"marked":          {a, storedMarker(testID, time.Hour, "a - 12000 2"), "keep", "keep"},
+		"quarantined":     {a, storedMarker(testID, time.Second, "a - 12000 2"), "keep", "update a - 0 2"},
+		"other process":   {a, storedMarker(testID, 0, "old - 0 2"), "keep", "new a - 0 2"},
+		"other count":     {a, storedMarker(testID, 0, "a - 0 5"), "count", "count"},
+		"other kind":      {a, PlainClaim, "other kind", "other kind"},
 	} {
-		next, errs := strictRules.PlanInit([]node.Peer{young, test.peer}, []node.Marker{{TTL: -2}, test.found})
-		if got := describePlan(t, next[0], errs[0]) + ", " + describePlan(t, next[1], errs[1]); got != test.want {
-			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		r := testRules
+		r.Anonymous = true
+		next, err := r.PlanInit(test.peer, test.found, 2)
+		if got := describePlan(t, next, err); got != test.want {
+			t.Errorf("%s: PlanInit: got %q, want %q", name, got, test.want)
+		}
+		next, err = r.PlanInitUnused(test.peer, test.found, 2)
+		if got := describePlan(t, next, err); got != test.unused {
+			t.Errorf("%s: PlanInitUnused: got %q, want %q", name, got, test.unused)
 		}
 	}
 }
 
-func TestStrictEligibility(t *testing.T) {
-	for _, test := range []struct {
-		peer    node.Peer
-		oneSlot bool
-		allow   bool
-		want    string // part of the error, or "" for none
-	}{
-		{peer: node.Peer{RunID: "a"}},
-		{peer: node.Peer{RunID: "a", Version: "6.2.7"}},
-		{peer: node.Peer{RunID: "a", Version: "10.0"}},
-		{peer: node.Peer{RunID: "a", Version: "6.2.6"}, want: "upgrade the server"},
-		{peer: node.Peer{RunID: "a", Version: "6.0.16"}, want: "upgrade the server"},
-		{peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, want: "set maxmemory-policy to noeviction"},
-		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, want: "shards=3"},
-		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, oneSlot: true},
-		{peer: node.Peer{RunID: "a", ClusterNodes: 6, Replica: true}, oneSlot: true, want: "replica"},
-		{want: "does not report its identity"},
-		{allow: true},
-		{peer: node.Peer{Proxied: true, Failover: true}, allow: true, oneSlot: true, want: "it fails over"},
-		{peer: node.Peer{Eviction: "eviction"}, want: "without --cache_mode"},
-		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, want: "cannot detect eviction"},
-		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, allow: true},
-		{peer: node.Peer{RunID: "a", Eviction: "allkeys-lru"}, allow: true, want: "can evict"},
-		{peer: node.Peer{RunID: "0", Proxied: true}, oneSlot: true, want: "cannot detect a failover"},
-		{peer: node.Peer{RunID: "0", Proxied: true}, want: "in the commands) and put a hash tag"},
-		{peer: node.Peer{RunID: "0", Proxied: true}, allow: true, want: "several shards"},
-		{peer: node.Peer{RunID: "a", ClusterNodes: -1}, allow: true, want: "several shards"},
-		{peer: node.Peer{RunID: "0", Proxied: true}, allow: true, oneSlot: true},
-	} {
-		r := strictRules
-		r.OneSlot, r.Anonymous = test.oneSlot, test.allow
-		if err := r.checkVoter(test.peer); (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
-			t.Errorf("%+v: got %v, want %q", test.peer, err, test.want)
+func TestShortMarkerFixMentionsStrictOnlyIfUnsettingItHelps(t *testing.T) {
+	for _, strict := range []bool{false, true} {
+		for _, runID := range []string{"", "a"} {
+			fix := Rules{Strict: strict, Anonymous: true}.ShortMarkerFix(node.Peer{RunID: runID})
+			if strings.Contains(fix, "Strict") != (strict && runID == "") {
+				t.Errorf("Strict %t, run_id %q: got %q", strict, runID, fix)
+			}
 		}
-	}
-	if err := (Rules{OneSlot: true}).checkVoter(node.Peer{RunID: "a", ClusterNodes: 6}); err == nil {
-		t.Error("a cluster member may vote without Strict")
 	}
 }
 

@@ -26,7 +26,7 @@ type watched struct {
 func newWatched() *watched {
 	w := &watched{peer: node.Peer{RunID: "a", Uptime: time.Hour}, id: testID, wait: " - 12000 1", age: time.Hour}
 	w.clock = clock.NewSkewedOn(func() time.Time { return w.real }, 1)
-	w.Voters = strictVoters(strictRules, 1, w.clock.Now())
+	w.Voters = newTestVoters(testRules, 1, w.clock.Now())
 	return w
 }
 
