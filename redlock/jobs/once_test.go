@@ -47,7 +47,7 @@ func wantOutcome(t *testing.T, l *redlock.Locker, want string) {
 }
 
 func TestOnceRunsEachTickOnceDespiteClockSkew(t *testing.T) {
-	for _, cfg := range []redlock.Config{{}, {Fenced: true}, {Strict: true}, {Fenced: true, Strict: true, KeyPrefix: "{a}:"}} {
+	for _, cfg := range []redlock.Config{{}, {Fenced: true}, {Fenced: true, KeyPrefix: "{a}:"}} {
 		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			var runs [5]atomic.Int32
@@ -202,10 +202,10 @@ func TestOnceReportsLostLock(t *testing.T) {
 }
 
 // splitTick gives the hold key on each node to a different lease, as simultaneous
-// claims do, and returns the leases.
+// claims do, and returns the leases. Only a Locker with BestEffort may list one of three nodes.
 func splitTick(t *testing.T, nodes redlocktest.Nodes, ttl time.Duration) (leases []*redlock.Lease) {
 	for i := range nodes {
-		lease, err := nodes[i:i+1].Locker(t, redlock.Config{TTL: ttl}).TryAcquire(t.Context(), "job:hold")
+		lease, err := nodes[i:i+1].Locker(t, redlock.Config{TTL: ttl, BestEffort: true}).TryAcquire(t.Context(), "job:hold")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,8 +276,9 @@ func TestOnceDoesNotTakeFailedAttemptForClaim(t *testing.T) {
 		nodes[0].Wipe()
 		nodes[2].Down()
 		time.Sleep(time.Second)
-		// This lease has the same keys as an attempt that is about to be undone.
-		attempt, err := nodes.Locker(t, redlock.Config{DurableNodes: true}).TryAcquire(t.Context(), "job:hold")
+		// This lease has the same keys as an attempt that is about to be undone. Only
+		// BestEffort lets it count the quarantined node.
+		attempt, err := nodes.Locker(t, redlock.Config{BestEffort: true}).TryAcquire(t.Context(), "job:hold")
 		if err != nil {
 			t.Fatal(err)
 		}

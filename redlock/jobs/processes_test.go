@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -28,7 +27,7 @@ const (
 	hostEnv    = "QUORUMLOCK_TEST_HOST"
 )
 
-var tickConfig = redlock.Config{TTL: 2 * time.Second, MaxTTL: 2 * time.Second, NodeTimeout: 500 * time.Millisecond, Strict: true, Fenced: true}
+var tickConfig = redlock.Config{TTL: 2 * time.Second, MaxTTL: 2 * time.Second, NodeTimeout: 500 * time.Millisecond, Fenced: true}
 
 // Three processes in three zones have clocks up to 5 s apart. The nodes restart empty in turn,
 // and the hosts are cut off in turn, for longer than the hold.
@@ -40,7 +39,7 @@ func TestOnceAcrossProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clitest.RequireStrict(t)
+	redisproc.Require(t)
 	t.Parallel()
 	servers, zones := startZoneServers(t)
 	first, outputs := time.Now().Add(8*time.Second), make([]string, len(zones))

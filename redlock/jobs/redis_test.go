@@ -27,7 +27,6 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 			t.Parallel()
 			var splits atomic.Int32
 			servers, hosts := startZones(t, redlock.Config{
-				DurableNodes: true,
 				Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
 					if e.Attempts > 1 {
 						splits.Add(1)
@@ -110,6 +109,13 @@ func startZoneServers(t *testing.T) (servers []*redisproc.Server, zones []zone) 
 func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, hosts []*redlock.Locker) {
 	cfg.TTL, cfg.NodeTimeout = hold, hold/4 // a busy test machine is not an outage
 	servers, zones := startZoneServers(t)
+	nodes, err := redlock.ParseNodes(zones[0].nodes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := redlock.InitUnused(t.Context(), nodes, cfg); err != nil {
+		t.Fatal(err)
+	}
 	for _, z := range zones {
 		l, err := redlock.Dial([]string{z.nodes()}, cfg)
 		if err != nil {
@@ -123,7 +129,7 @@ func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, 
 
 func TestOnceDoesNotSkipBecauseOfApplicationData(t *testing.T) {
 	redisproc.Require(t)
-	servers, hosts := startZones(t, redlock.Config{DurableNodes: true})
+	servers, hosts := startZones(t, redlock.Config{})
 	for _, s := range servers {
 		c := redis.NewClient(&redis.Options{Addr: s.Addr()})
 		defer c.Close()

@@ -31,7 +31,9 @@ func forBothJobs(t *testing.T, test func(t *testing.T, run func(*redlock.Locker,
 
 func TestJobsWaitThroughOutageAndThenWorkWithoutLimit(t *testing.T) {
 	forBothJobs(t, func(t *testing.T, run func(*redlock.Locker, work) error) {
-		h := newCluster(1).host(t, redlock.Config{Strict: true}) // its first use is quarantined
+		c := newCluster(1)
+		c[0].Set(func(b *nodetest.Behaviour) { b.Unmarked = true })
+		h := c.host(t, redlock.Config{}) // its first use is quarantined
 		wantResult(t, run(h.WithMaxWait(0), succeed), "outage")
 		err := run(h.WithMaxWait(quarantine), func(ctx context.Context, _ *redlock.Lease) error {
 			time.Sleep(2 * quarantine)
@@ -112,8 +114,11 @@ func TestLimitDoesNotCutReadingShort(t *testing.T) {
 		h := c.host(t, redlock.Config{})
 		wantResult(t, run(h.Locker, succeed), "ran")
 		synctest.Wait()
-		c[1].Flush()
-		c[2].Flush()
+		for _, n := range c[1:] {
+			for _, key := range n.Keys() { // a flush would start a quarantine
+				n.Delete(key)
+			}
+		}
 		c[0].Set(func(b *nodetest.Behaviour) { b.Late = 200 * time.Millisecond })
 		late := c.host(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
 			t.Errorf("the call tried to lock %q: %v", e.Key, e.Err)
