@@ -29,6 +29,7 @@ import (
 var (
 	_ optional.Pipeliner    = (*redisConn)(nil)
 	_ optional.Nudger       = (*redisConn)(nil)
+	_ optional.Describer    = (*redisConn)(nil)
 	_ optional.Idler        = (*redisConn)(nil)
 	_ optional.MoveReporter = (*redisNode)(nil)
 )

@@ -10,7 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -76,5 +78,20 @@ func TestConnPeerReportsPermittedIDs(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A lag of zero turns min-replicas-to-write off.
+func TestConnTraitsShowWhetherReplicasAreNeeded(t *testing.T) {
+	s := startServer(t, redisproc.Options{})
+	for _, test := range []struct {
+		replicas, lag int
+		want          bool
+	}{{0, 10, false}, {1, 10, true}, {1, 0, false}} {
+		s.do(t, "config", "set", "min-replicas-to-write", test.replicas)
+		s.do(t, "config", "set", "min-replicas-max-lag", test.lag)
+		if got := optional.TraitsOf(batchtest.Connect(t, s.node(), hangTimeout)); got != (optional.Traits{NeedsReplicas: test.want}) {
+			t.Errorf("%+v: got %+v", test, got)
+		}
 	}
 }

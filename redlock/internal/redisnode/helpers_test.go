@@ -18,6 +18,9 @@ const (
 	secret      = "s3cret/p?ss#w@rd:%41"
 )
 
+// always is a Binding.NeedsMarker for a Locker with the default settings.
+func always(node.Peer) bool { return true }
+
 // newRespServer returns an in-memory Redis server with Go versions of the lock
 // scripts. It is closed when the test ends.
 func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {

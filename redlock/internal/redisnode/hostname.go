@@ -20,9 +20,9 @@ import (
 )
 
 // A host name can move to a new server while the old one stays up. New processes then lock on the new
-// server, so running ones must follow. A lane's connection
-// therefore repeats the DNS lookup, and ends once the name leads to another master. The lane then
-// reconnects as after any failover, and Fair's subscription follows the lane.
+// server, so running ones must follow. A lane's connection therefore repeats the DNS lookup, and ends
+// once the name leads to another master. The lane then reconnects as after any failover, and Fair's
+// subscription follows the lane.
 //
 // This is a safety net, not a way to migrate. It misses the names of sentinels and seeds, and
 // protects locks only if DNS caches expire in time; see docs/servers.md.

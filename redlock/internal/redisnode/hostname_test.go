@@ -29,7 +29,7 @@ import (
 // With these settings, no lease or quarantine ends during a test.
 var (
 	bestEffort = redlock.Config{BestEffort: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: time.Minute}
-	strict     = redlock.Config{Strict: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: time.Minute}
+	safe       = redlock.Config{TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: time.Minute}
 )
 
 func slow(t *testing.T) {
@@ -358,8 +358,8 @@ func TestConnectionIsKeptUntilNewServerIsUsable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHost(t)
 			old, _ := h.startPair()
-			check(t, redlock.Init(t.Context(), []redlock.Node{h.node()}, strict))
-			p := startProcess(t, redlock.Redis(&redis.Options{Addr: h.addr(), DialTimeout: 300 * time.Millisecond}), strict)
+			check(t, redlock.InitUnused(t.Context(), []redlock.Node{h.node()}, safe))
+			p := startProcess(t, redlock.Redis(&redis.Options{Addr: h.addr(), DialTimeout: 300 * time.Millisecond}), safe)
 			fault(h, old)
 			h.waitLookups(8)
 			p.wantStayed(old)
@@ -455,7 +455,7 @@ func TestManualGivesLongestDNSTTL(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/servers.md")
 	check(t, err)
 	bubble.Test(t, func(t *testing.T) {
-		locker := redlocktest.NewNodes(1).Locker(t, redlock.Config{Strict: true})
+		locker := redlocktest.NewNodes(1).Locker(t, redlock.Config{})
 		lease, err := locker.Acquire(t.Context(), "k")
 		check(t, err)
 		ttl := lease.Remaining().Round(time.Second)
@@ -492,7 +492,7 @@ func TestRotatingAnswersCostNoLease(t *testing.T) {
 		cfg        redlock.Config
 		identified bool
 	}{
-		"Strict":                  {strict, true},
+		"default":                 {safe, true},
 		"BestEffort":              {bestEffort, true},
 		"BestEffort without INFO": {bestEffort, false},
 	} {
@@ -502,7 +502,7 @@ func TestRotatingAnswersCostNoLease(t *testing.T) {
 			for _, ip := range ips {
 				h.serve(ip, s)
 			}
-			check(t, redlock.Init(t.Context(), []redlock.Node{h.node()}, strict))
+			check(t, redlock.InitUnused(t.Context(), []redlock.Node{h.node()}, safe))
 			if !test.identified {
 				s.Do("acl", "setuser", "default", "-info", "-client")
 			}
@@ -535,20 +535,19 @@ func TestRotatingAnswersCostNoLease(t *testing.T) {
 	}
 }
 
-func TestOnlyLockersThatAllowFailoversRepeatLookups(t *testing.T) {
+func TestTunnelAndUnusedConnectionRepeatNoLookups(t *testing.T) {
 	slow(t)
 	h, pace := newHost(t), newHost(t)
 	old, _ := h.startPair()
 	pace.serve(oldIP, old)
 	startProcess(t, pace.node(), bestEffort)
 
-	plain := startProcess(t, h.node(), redlock.Config{DurableNodes: true, NodeTimeout: time.Second})
 	tunnel := h.options()
 	tunnel.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, old.Addr())
 	}
 	tunneled := startProcess(t, redlock.Redis(tunnel), bestEffort)
-	n, err := redisnode.Bind(h.node(), redisnode.Binding{Mode: lockmode.Strict})
+	n, err := redisnode.Bind(h.node(), redisnode.Binding{NeedsMarker: func(node.Peer) bool { return true }})
 	check(t, err)
 	unused, err := n.Connect(t.Context(), time.Minute) // as in Init and Audit
 	check(t, err)
@@ -560,7 +559,6 @@ func TestOnlyLockersThatAllowFailoversRepeatLookups(t *testing.T) {
 	if n := h.lookups.Load() - before; n > 0 {
 		t.Errorf("got %d lookups, want none", n)
 	}
-	plain.wantStayed(old)
 	tunneled.wantStayed(old)
 }
 
@@ -610,7 +608,7 @@ func TestOldAndNewProcessExcludeEachOtherAfterMove(t *testing.T) {
 	slow(t)
 	h := newHost(t)
 	h.startPair()
-	cfg := redlock.Config{Strict: true, TTL: 1900 * time.Millisecond, MaxTTL: 1900 * time.Millisecond, NodeTimeout: 400 * time.Millisecond}
+	cfg := redlock.Config{TTL: 1900 * time.Millisecond, MaxTTL: 1900 * time.Millisecond, NodeTimeout: 400 * time.Millisecond}
 	running := startProcess(t, h.node(), cfg)
 	running.acquire("warm-up")
 	h.point(newIP)
@@ -624,7 +622,7 @@ func TestOldAndNewProcessExcludeEachOtherAfterMove(t *testing.T) {
 func TestReleaseThatFindsMoveHasNoEffect(t *testing.T) {
 	h := newHost(t)
 	h.startPair()
-	bound, err := redisnode.Bind(h.node(), redisnode.Binding{Mode: lockmode.BestEffort})
+	bound, err := redisnode.Bind(h.node(), redisnode.Binding{BestEffort: true})
 	check(t, err)
 	conn, err := bound.Connect(t.Context(), batchtest.HangTimeout)
 	check(t, err)
@@ -644,8 +642,8 @@ func TestFirstProcessToMoveStopsGrantsOfOldServer(t *testing.T) {
 	old, next := early.startPair()
 	late.serve(oldIP, old)
 	late.serve(newIP, next)
-	check(t, redlock.Init(t.Context(), []redlock.Node{early.node()}, strict))
-	first, second := startProcess(t, early.node(), strict), startProcess(t, late.node(), strict)
+	check(t, redlock.InitUnused(t.Context(), []redlock.Node{early.node()}, safe))
+	first, second := startProcess(t, early.node(), safe), startProcess(t, late.node(), safe)
 	second.wantStayed(old)
 
 	early.point(newIP)
@@ -673,7 +671,7 @@ func TestMoveBackQuarantinesOldServer(t *testing.T) {
 	slow(t)
 	h := newHost(t)
 	old, next := h.startPair()
-	cfg := redlock.Config{Strict: true, TTL: 4900 * time.Millisecond, MaxTTL: 4900 * time.Millisecond, NodeTimeout: time.Second}
+	cfg := redlock.Config{TTL: 4900 * time.Millisecond, MaxTTL: 4900 * time.Millisecond, NodeTimeout: time.Second}
 	running := startProcess(t, h.node(), cfg)
 	h.point(newIP)
 	running.waitConnections(2)

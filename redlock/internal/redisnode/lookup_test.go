@@ -16,10 +16,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// connectBound connects to n as a Locker with Config.Strict would.
+// connectBound connects to n as a Locker would.
 func connectBound(t *testing.T, n node.Node) error {
 	t.Helper()
-	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", OneSlot: true, Mode: lockmode.Strict})
+	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", OneSlot: true, NeedsMarker: always})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,8 @@
 package redisnode
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -9,7 +11,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -69,21 +73,30 @@ func TestSwapMarker(t *testing.T) {
 	}
 }
 
-// A scriptedSocket discards writes and reads from fixed replies.
+// A scriptedSocket records writes and reads from fixed replies.
 type scriptedSocket struct {
 	net.Conn
 	replies io.Reader
+	writes  []string
 }
 
-func (s scriptedSocket) Read(b []byte) (int, error)  { return s.replies.Read(b) }
-func (s scriptedSocket) Write(b []byte) (int, error) { return len(b), nil }
+func (s *scriptedSocket) Read(b []byte) (int, error) { return s.replies.Read(b) }
+
+func (s *scriptedSocket) Write(b []byte) (int, error) {
+	s.writes = append(s.writes, string(b))
+	return len(b), nil
+}
+
+func newScriptedSocket(t *testing.T, replies string) *scriptedSocket {
+	here, there := net.Pipe()
+	t.Cleanup(func() { there.Close() })
+	return &scriptedSocket{Conn: here, replies: strings.NewReader(replies)}
+}
 
 // scriptedConn returns a connection that receives replies and then ends.
 func scriptedConn(t *testing.T, replies string) *redisConn {
-	here, there := net.Pipe()
-	t.Cleanup(func() { there.Close() })
-	c := newRedisConn(scriptedSocket{here, strings.NewReader(replies)}, time.Minute)
-	c.mode = lockmode.Strict
+	c := newRedisConn(newScriptedSocket(t, replies), time.Minute)
+	c.peer.EvictionUnknown = true // however slow the test is, the probe needs no reply to INFO
 	return c
 }
 
@@ -135,6 +148,108 @@ func TestSendAndProbeFailsIfRepliesEndEarly(t *testing.T) {
 			if ttl, err := scriptedConn(t, replies[:n]).SendAndProbe(t.Context(), acquireAndExtend(), "m"); err == nil {
 				t.Errorf("after %q: got %d and no error", replies[:n], ttl)
 			}
+		}
+	}
+}
+
+func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
+	info := func(limit int, policy string) string {
+		text := fmt.Sprintf("# Memory\r\nmaxmemory:%d\r\nmaxmemory_policy:%s\r\n", limit, policy)
+		return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
+	}
+	keeps, evicts := info(1000, "noeviction"), info(1000, "volatile-lru")
+	const ttl = ":9\r\n"
+	for name, tc := range map[string]struct {
+		replies    string
+		roundTrips int
+		err        error
+	}{
+		"noeviction":               {bothGranted + keeps + ttl, 1, nil},
+		"no limit":                 {bothGranted + info(0, "allkeys-lru") + ttl, 1, nil},
+		"denied":                   {bothGranted + "-NOPERM this user has no permissions to run the 'info' command\r\n" + ttl, 1, nil},
+		"unsupported":              {bothGranted + "-ERR section (memory) is not supported\r\n" + ttl, 1, nil},
+		"evicts":                   {bothGranted + evicts + ttl, 1, errEvicts},
+		"evicts, RESP3":            {bothGranted + "=50\r\ntxt:maxmemory:1000\r\nmaxmemory_policy:allkeys-lru\r\n\r\n" + ttl, 1, errEvicts},
+		"resent":                   {extendResent + keeps + ttl + ":1\r\n" + keeps + ttl, 2, nil},
+		"evicts before the resend": {extendResent + evicts + ttl, 1, errEvicts},
+		"evicts after the resend":  {extendResent + keeps + ttl + ":1\r\n" + evicts + ttl, 2, errEvicts},
+	} {
+		t.Run(name, func(t *testing.T) {
+			socket := newScriptedSocket(t, tc.replies)
+			c := newRedisConn(socket, time.Minute)
+			c.opened = c.opened.Add(-policyInterval)
+			got, err := c.SendAndProbe(t.Context(), acquireAndExtend(), "m")
+			if !errors.Is(err, tc.err) || err == nil && got != 9 {
+				t.Errorf("got %d, %v; want 9 or the error %v", got, err, tc.err)
+			}
+			if closed := c.closeReason() != nil; closed != (tc.err != nil) {
+				t.Errorf("the connection is closed: %t", closed)
+			}
+			if len(socket.writes) != tc.roundTrips {
+				t.Errorf("got the writes %q, want %d", socket.writes, tc.roundTrips)
+			}
+			probe := appendCommand(appendCommand(nil, "info", "memory"), "pttl", "m")
+			for _, pipeline := range socket.writes {
+				if !strings.HasSuffix(pipeline, string(probe)) {
+					t.Errorf("the pipeline %q does not end with INFO and PTTL", pipeline)
+				}
+			}
+		})
+	}
+}
+
+func TestProbeReadsPolicyOncePerInterval(t *testing.T) {
+	for name, test := range map[string]struct {
+		batch func() []*node.Op
+		deny  []string
+		want  int
+	}{
+		"batches":       {acquireAndExtend, nil, 5},
+		"health checks": {func() []*node.Op { return nil }, nil, 55 + 5}, // each is an INFO too
+		"INFO denied":   {acquireAndExtend, []string{"info"}, 0},         // each attempt would be logged
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				s := newRespServer(t, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
+				c := batchtest.Connect(t, New(batchtest.FakeOptions(s, 0)), batchtest.Limit).(*redisConn)
+				handshake := len(s.Log())
+				for range 55 {
+					if _, err := c.SendAndProbe(t.Context(), test.batch(), "m"); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(policyInterval / 10)
+				}
+				reads := 0
+				for _, e := range s.Log()[handshake:] {
+					if e.Name == "info" {
+						reads++
+					}
+				}
+				if reads != test.want {
+					t.Errorf("sent INFO %d times in 5.5 intervals, want %d", reads, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestProbeNoticesEvictionOnRealServer(t *testing.T) {
+	s := startServer(t, redisproc.Options{Args: []string{"--maxmemory", "100mb"}})
+	for _, protocol := range []int{2, 3} {
+		s.do(t, "config", "set", "maxmemory-policy", "noeviction")
+		s.options.Protocol = protocol
+		c := batchtest.Connect(t, s.node(), hangTimeout).(*redisConn)
+		probe := func() error {
+			c.policyRead.Store(-1) // as if an interval had passed
+			_, err := c.SendAndProbe(t.Context(), acquireAndExtend(), "m")
+			return err
+		}
+		if err := probe(); err != nil {
+			t.Fatal(err)
+		}
+		s.do(t, "config", "set", "maxmemory-policy", "volatile-ttl")
+		if err := probe(); !errors.Is(err, errEvicts) {
+			t.Errorf("RESP%d: got %v, want errEvicts", protocol, err)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 						batchtest.Extend("held", "t", time.Hour), batchtest.Inspect("held"), batchtest.Release("c", "t"), batchtest.Release("d", "t"))
 					err := c.Send(t.Context(), batch)
 					// Send closes the connection after these errors.
-					ends := slices.Contains([]string{"READONLY", "MOVED"}, word)
+					ends := slices.Contains([]string{"READONLY", "MOVED", "NOREPLICAS"}, word)
 					if !ends && err != nil {
 						t.Errorf("Send returned %v, want the connection to stay open", err)
 					}

@@ -28,7 +28,7 @@ func TestShardFollowsItsSlot(t *testing.T) {
 	defer c.Close()
 	connect := func() *redisConn {
 		addr := redisaddr.Address{Sharded: true, Cluster: &redis.ClusterOptions{Addrs: c.Addrs()[2:], DialTimeout: time.Minute}}
-		n, err := Bind(FromAddress(addr)[0], Binding{Mode: lockmode.Strict})
+		n, err := Bind(FromAddress(addr)[0], Binding{NeedsMarker: always})
 		must(err)
 		conn, err := n.Connect(ctx, time.Minute)
 		must(err)
