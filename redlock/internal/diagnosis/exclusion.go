@@ -131,12 +131,6 @@ func (r Rules) temporaryExclusion(a Answer, admitErr error) *exclusion {
 	if marker := r.markerExclusion(a, admitErr); marker != nil {
 		return marker
 	}
-	restarted := a.Run != "" && a.Run != a.Facts.RunID
-	keepsKeys := r.Durable && !a.peer().Volatile
-	if restarted && !keepsKeys && !r.BestEffort {
-		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
-		return quarantineExclusion(quarantined)
-	}
 	if a.Hung {
 		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
 	}
