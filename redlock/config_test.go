@@ -145,7 +145,7 @@ func TestLongTTLDoesNotDelayErrNoQuorum(t *testing.T) {
 		t.Skip("slow")
 	}
 	servers, nodes := startServers(t, 1)
-	l := newServerLocker(t, nodes, Config{DurableNodes: true, TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
+	l := newServerLocker(t, nodes, Config{TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
 	mustWaitForLock(t, l).Release(t.Context())
 	if err := servers[0].Stop(); err != nil {
 		t.Fatal(err)
@@ -467,7 +467,7 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
-				cfg.Clock = clock.NewSkewed(1)
+				cfg.Clock = NewClock(1)
 				l, err := New(nodes, cfg)
 				if err != nil {
 					if !errors.Is(err, ErrInvalid) {

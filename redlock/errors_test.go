@@ -126,7 +126,9 @@ func TestUnknownCommandErrorOmitsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { server.Close() })
-	l, err := New([]Node{Redis(&redis.Options{Addr: server.Addr(), DialTimeout: hangTimeout})}, realServerConfig())
+	nodes := []Node{Redis(&redis.Options{Addr: server.Addr(), DialTimeout: hangTimeout})}
+	MarkUnused(t, nodes, realServerConfig())
+	l, err := New(nodes, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +192,7 @@ func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
-				clk := clock.NewSkewed(1)
+				clk := NewClock(1)
 				var traced, cause error
 				cfg := test.cfg
 				cfg.TTL, cfg.Clock, cfg.Trace = time.Second, clk, &Trace{Lost: func(e LostEvent) { traced = e.Err }}
@@ -255,7 +257,7 @@ func TestAttemptErrorIncludesAllVotes(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		c := clock.NewSkewed(1)
+		c := NewClock(1)
 		l := newLocker(t, nodes, Config{Clock: c})
 		synctest.Wait()
 		slow := func(lag time.Duration) {

@@ -50,7 +50,7 @@ func Example() {
 func ExampleDial() {
 	ctx := context.Background()
 	urls := []string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}
-	locker, err := redlock.Dial(urls, redlock.Config{KeyPrefix: "lock:", Strict: true})
+	locker, err := redlock.Dial(urls, redlock.Config{KeyPrefix: "lock:"})
 	if err != nil {
 		log.Fatal(err) // invalid URL or setting
 	}
@@ -62,7 +62,7 @@ func ExampleDial() {
 
 	// Audit at startup: a wrong address or password for one node would
 	// otherwise go unnoticed until more nodes fail. The report also shows how
-	// long newly started nodes remain quarantined.
+	// long new or restarted nodes remain quarantined.
 	report, err := locker.Audit(ctx)
 	if err != nil {
 		log.Fatal(err)
@@ -80,8 +80,8 @@ func ExampleOpen() {
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379"})
 	defer client.Close()
 
-	// Set Strict instead of BestEffort if a second holder would do harm.
-	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
+	// If a second holder is harmless, also set BestEffort, which never waits for a quarantine.
+	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -91,7 +91,8 @@ func ExampleOpen() {
 		locker.Close(ctx)
 	}()
 
-	err = locker.WithMaxWait(time.Second).Do(ctx, "report", func(ctx context.Context, lease *redlock.Lease) error {
+	// The first lock with a new prefix waits for 32 s.
+	err = locker.WithMaxWait(time.Minute).Do(ctx, "report", func(ctx context.Context, lease *redlock.Lease) error {
 		fmt.Println("holding", lease.Key())
 		return ctx.Err() // ctx is canceled if the lock is lost
 	})
@@ -113,8 +114,8 @@ func ExampleFromClient() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// The group's servers must set min-replicas-to-write. Audit warns if they do not.
-	locker, err := redlock.New(append(nodes, redlock.FromClient(client)), redlock.Config{KeyPrefix: "lock:", Strict: true})
+	// The group's servers must set min-replicas-to-write. Otherwise the group does not vote.
+	locker, err := redlock.New(append(nodes, redlock.FromClient(client)), redlock.Config{KeyPrefix: "lock:"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -125,8 +126,8 @@ func ExampleFromClient() {
 	}()
 }
 
-// This example reports a wrong address or password at startup. With Strict, the timeout
-// must cover a quarantine.
+// This example reports a wrong address or password at startup. The timeout must cover
+// a quarantine.
 func ExampleLocker_Ready() {
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Open
 	defer locker.Close(context.Background())

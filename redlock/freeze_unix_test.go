@@ -24,7 +24,7 @@ import (
 // These variables make TestProcessFrozenWhileConnecting act as the frozen process.
 const frozenAddr, frozenAfter = "QUORUMLOCK_TEST_FROZEN_ADDR", "QUORUMLOCK_TEST_FROZEN_AFTER"
 
-// handshakeWrites is the number of requests with which a Strict client connects. The last
+// handshakeWrites is the number of requests with which a client connects. The last
 // reads the marker.
 const handshakeWrites = 4
 
@@ -51,7 +51,7 @@ func runFrozenProcess(t *testing.T, addr string) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return freezingConn{conn, &left}, err
 	}
-	l := newServerLocker(t, []Node{Redis(&redis.Options{Addr: addr, Dialer: dial})}, Config{Strict: true})
+	l := newServerLocker(t, []Node{Redis(&redis.Options{Addr: addr, Dialer: dial})}, Config{})
 	<-l.ready
 	if left.Load() > 0 {
 		t.Fatalf("setup: the handshake has fewer than %d writes", writes)
@@ -71,10 +71,10 @@ func TestProcessFrozenWhileConnecting(t *testing.T) {
 		t.Skip("slow")
 	}
 	if serverVersion(t) < 7 {
-		t.Skip("needs Redis 7") // an older server may not support Strict
+		t.Skip("needs Redis 7") // the handshake of an older server has another length
 	}
 	server := startServer(t, redisproc.Options{})
-	if err := InitUnused(t.Context(), []Node{server.node()}, Config{Strict: true}); err != nil {
+	if err := InitUnused(t.Context(), []Node{server.node()}, Config{}); err != nil {
 		t.Fatal(err)
 	}
 	proxy := proxyTo(t, server)

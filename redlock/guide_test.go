@@ -22,7 +22,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-var strict = os.Args[3] == "strict"
+var bestEffort = os.Args[3] == "best-effort"
 
 func main() {
 	ctx, stop := context.WithCancel(context.Background())
@@ -60,7 +60,7 @@ func TestProductionGuideService(t *testing.T) {
 		program += goSnippet(t, "../docs/production.md", "func "+name+"(")
 	}
 	program = strings.NewReplacer(
-		"Strict: true", "Strict: strict, BestEffort: !strict",
+		"Strict: true, ", "", `KeyPrefix: "lock:"`, `KeyPrefix: "lock:", BestEffort: bestEffort`,
 		"time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))", "100*time.Millisecond", "50 * time.Minute", "time.Millisecond",
 		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
 	).Replace(program)
@@ -74,7 +74,7 @@ func TestProductionGuideService(t *testing.T) {
 		{name: "free", mode: "best-effort", status: 200},
 		{name: "held", mode: "best-effort", setUp: []any{"set", "lock:stock:42", "other"}, status: 429},
 		{name: "wrong password", mode: "best-effort", password: "wrong", setUp: []any{"config", "set", "requirepass", "right"}, status: 503, wantLog: "WRONGPASS"},
-		{name: "first use", mode: "strict", status: 503, wantLog: "WARN no locks yet"},
+		{name: "first use", mode: "default", status: 503, wantLog: "WARN no locks yet"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()

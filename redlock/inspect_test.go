@@ -47,7 +47,7 @@ func TestInspectReportsMajorityHolder(t *testing.T) {
 // Inspect must point out that the value is not a lock.
 func TestApplicationKeyIsReportedAsNotALock(t *testing.T) {
 	urls, clients := realNodes(t)
-	l, err := Dial(urls, realServerConfig())
+	l, err := dialServers(t, urls, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,7 @@ func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
-				skewed := clock.NewSkewed(1)
+				skewed := NewClock(1)
 				l := newLocker(t, nodes, Config{Clock: skewed})
 				lease := acquire(t, l, "k")
 				ctx := lease.Context()
@@ -118,7 +118,7 @@ func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 func TestLossDetectedByHolderKeepsKeyForReportedValidity(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		c := clock.NewSkewed(1)
+		c := NewClock(1)
 		leases := map[string]*Lease{}
 		var told atomic.Bool
 		var found sync.WaitGroup
@@ -202,7 +202,7 @@ func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
-				c := clock.NewSkewed(1)
+				c := NewClock(1)
 				a := newLocker(t, nodes, Config{TTL: 10 * time.Second, Clock: c})
 				b := newLocker(t, nodes, Config{TTL: 10 * time.Second})
 				lease := acquire(t, a, "k")

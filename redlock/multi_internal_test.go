@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 )
@@ -84,7 +83,7 @@ func TestDoAllCostIsLinear(t *testing.T) {
 				m.Put(keys[10*i], "busy", time.Duration(i+1)*time.Second)
 			}
 		}
-		acquired, clk := 0, &countingClock{Clock: clock.NewSkewed(1)}
+		acquired, clk := 0, &countingClock{Clock: NewClock(1)}
 		l := newLocker(t, nodes, Config{Clock: clk, Trace: &Trace{Acquired: func(AcquireEvent) { acquired++ }}})
 		err := l.DoAll(t.Context(), keys, func(ctx context.Context, _ Leases) error {
 			synctest.Wait()

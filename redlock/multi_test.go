@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -197,7 +196,7 @@ func TestContextErrDetectsExpiredOuterLease(t *testing.T) {
 		},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			clk := clock.NewSkewed(1)
+			clk := redlock.NewClock(1)
 			l := redlocktest.NewNodes(3).Locker(t, redlock.Config{MaxTTL: time.Hour, Clock: clk})
 			err := do(t.Context(), l, func(ctx context.Context, inner *redlock.Lease) error {
 				if err := inner.Extend(ctx, time.Hour); err != nil {

@@ -31,17 +31,16 @@ func TestOpenChoosesNodes(t *testing.T) {
 		nodes   int
 		invalid string
 	}{
-		{name: "plain", client: plain, cfg: Config{Strict: true}, nodes: 1},
-		{name: "cluster", client: cluster, cfg: Config{Strict: true, KeyPrefix: "lock:"}, nodes: 3},
+		{name: "plain", client: plain, nodes: 1},
+		{name: "cluster", client: cluster, cfg: Config{KeyPrefix: "lock:"}, nodes: 3},
 		{name: "wrapped cluster", client: struct{ *redis.ClusterClient }{cluster}, cfg: Config{BestEffort: true}, nodes: 3},
-		{name: "hash tag", client: cluster, cfg: Config{Strict: true, KeyPrefix: "{lock}:"}, nodes: 1},
-		{name: "Sentinel as a cluster client", client: sentinel, cfg: Config{Strict: true, KeyPrefix: "lock:"}, nodes: 1},
-		{name: "half a hash tag", client: cluster, cfg: Config{Strict: true, KeyPrefix: "{lock:"}, invalid: "remove the braces"},
-		{name: "no answer", client: plain, invalid: "needs Config.Strict or Config.BestEffort"},
-		{name: "both answers", client: plain, cfg: Config{Strict: true, BestEffort: true}, invalid: "cannot both be set"},
-		{name: "nil", cfg: Config{Strict: true}, invalid: "is nil"},
-		{name: "nil cluster", client: (*redis.ClusterClient)(nil), cfg: Config{Strict: true}, invalid: "is nil"},
-		{name: "ring", client: ring, cfg: Config{Strict: true}, invalid: "set a new Config.KeyPrefix and deploy twice"},
+		{name: "hash tag", client: cluster, cfg: Config{KeyPrefix: "{lock}:"}, nodes: 1},
+		{name: "Sentinel as a cluster client", client: sentinel, cfg: Config{KeyPrefix: "lock:"}, nodes: 1},
+		{name: "half a hash tag", client: cluster, cfg: Config{KeyPrefix: "{lock:"}, invalid: "remove the braces"},
+		{name: "Strict with BestEffort", client: plain, cfg: Config{Strict: true, BestEffort: true}, invalid: "cannot both be set"},
+		{name: "nil", invalid: "is nil"},
+		{name: "nil cluster", client: (*redis.ClusterClient)(nil), invalid: "is nil"},
+		{name: "ring", client: ring, invalid: "set a new Config.KeyPrefix and deploy twice"},
 	} {
 		switch l, err := Open(test.client, test.cfg); {
 		case err == nil:
@@ -57,7 +56,8 @@ func TestOpenChoosesNodes(t *testing.T) {
 
 func TestOpenSharesLocksWithDial(t *testing.T) {
 	s := startServer(t, redisproc.Options{})
-	cfg := Config{BestEffort: true, KeyPrefix: "lock:", TTL: realServerConfig().TTL}
+	cfg := Config{KeyPrefix: "lock:", TTL: realServerConfig().TTL}
+	MarkUnused(t, []Node{s.node()}, cfg)
 	opened, err := Open(s.admin, cfg)
 	if err != nil {
 		t.Fatal(err)

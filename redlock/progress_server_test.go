@@ -41,22 +41,16 @@ func BenchmarkProgress(b *testing.B) {
 type serverDeployment struct {
 	t       testing.TB
 	servers []*realServer
-	started time.Time
 	cut     [5]atomic.Bool
 }
 
 func newServerDeployment(t testing.TB) *serverDeployment {
-	servers, _ := startServers(t, 5)
-	return &serverDeployment{t: t, servers: servers, started: time.Now()}
+	servers, nodes := startServers(t, 5)
+	MarkUnused(t, nodes, Config{})
+	return &serverDeployment{t: t, servers: servers}
 }
 
-// locker skips the quarantine of new servers, unless cfg has a MaxTTL that is short
-// enough to wait for.
 func (d *serverDeployment) locker(cfg Config, rtt time.Duration) *Locker {
-	cfg.DurableNodes = cfg.MaxTTL == 0
-	if !cfg.DurableNodes {
-		time.Sleep(time.Until(d.started.Add(cfg.MaxTTL + 3*time.Second)))
-	}
 	var nodes []Node
 	for i, s := range d.servers {
 		o := s.options

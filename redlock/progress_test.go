@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/random"
@@ -166,7 +165,7 @@ type faultyDeployment struct {
 }
 
 func (d *faultyDeployment) locker(cfg Config, rtt time.Duration) *Locker {
-	skewed := clock.NewSkewed(1)
+	skewed := NewClock(1)
 	skewed.Step(time.Since(skewed.Now().Wall()) + time.Duration(d.lockers)*time.Minute)
 	cfg.Clock = skewed
 	l := d.deployment.locker(cfg, rtt)

@@ -20,8 +20,8 @@ import (
 // quarantineConfig returns a Config whose quarantine outlasts any stall of the test.
 // Use skipQuarantines to end it.
 func quarantineConfig() Config {
-	cfg := nonDurableServerConfig()
-	cfg.MaxTTL, cfg.Clock = 30*time.Second, clock.NewSkewed(1)
+	cfg := realServerConfig()
+	cfg.MaxTTL, cfg.Clock = 30*time.Second, NewClock(1)
 	return cfg
 }
 
@@ -121,7 +121,7 @@ func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 func TestRestartedServerIsInQuarantine(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 2) // a quorum requires both
-	l := newServerLocker(t, nodes, quarantineConfig())
+	l := newUnmarkedLocker(t, nodes, quarantineConfig())
 	untilQuarantined(t, l, "k", 0, "restarted")
 	skipQuarantines(t, l)
 	lease, _ := untilGranted(t, l, "k", 0)
@@ -136,7 +136,7 @@ func TestRestartedServerIsInQuarantine(t *testing.T) {
 	if err := servers[0].Restart(ctx, redisproc.Wipe); err != nil {
 		t.Fatal(err)
 	}
-	fresh := newServerLocker(t, nodes, quarantineConfig())
+	fresh := newUnmarkedLocker(t, nodes, quarantineConfig())
 	for _, l := range []*Locker{l, fresh} {
 		untilQuarantined(t, l, "k", 0, "restarted")
 	}
@@ -197,7 +197,7 @@ func TestServerWithReplacedDataIsQuarantined(t *testing.T) {
 	lease.Release(context.Background())
 
 	copies(s, master)
-	untilQuarantined(t, l, "k", 0, "had its data replaced")
+	untilQuarantined(t, l, "k", 0, "lost its data")
 	skipQuarantines(t, l)
 	lease, _ = untilGranted(t, l, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
@@ -254,8 +254,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 // Client A holds the lock on two of three nodes. One of the two is wiped, and
 // its wall clock, from which Redis computes the uptime, is stepped. No other
 // client may acquire the lock before A's lease expires. That includes new
-// clients, which have only the uptime to go by, unless the clock steps forward
-// after the restart.
+// clients.
 func TestWipedServerStaysQuarantinedDespiteClockStep(t *testing.T) {
 	if testing.Short() {
 		t.Skip("depends on timing")
@@ -280,26 +279,22 @@ func TestWipedServerStaysQuarantinedDespiteClockStep(t *testing.T) {
 // checkWipedAndStepped checks that the wiped node's quarantine blocks other clients,
 // and that it outlasts A's lease.
 func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
-	const age = time.Minute // makes the servers seem too old for a first quarantine
 	var servers []*realServer
 	var nodes []Node
 	for range 3 {
 		s := startServer(t, redisproc.Options{SkewedClock: true})
-		if err := s.StepClock(age); err != nil {
-			t.Fatal(err)
-		}
-		awaitStep(t, s)
 		servers, nodes = append(servers, s), append(nodes, s.node())
 	}
 	wiped := servers[2]
-	cfg := nonDurableServerConfig()
+	cfg := realServerConfig()
 	cfg.TTL, cfg.MaxTTL = 30*time.Second, 30*time.Second
 	cfg.NodeTimeout = 250 * time.Millisecond // ends a split vote; attempts that time out prove nothing and do no harm
 
+	MarkUnused(t, nodes, cfg)
 	link := proxyTo(t, servers[0])
 	link.Cut()
-	a := newServerLocker(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
-	known := newServerLocker(t, nodes, cfg)
+	a := newUnmarkedLocker(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
+	known := newUnmarkedLocker(t, nodes, cfg)
 	awaitVoters(t, known)
 	poll.Equal(t, "A has failed to reach the first node", true, func() bool { return link.Tally().Refused > 0 })
 
@@ -327,15 +322,11 @@ func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
 		set()
 		awaitStep(t, wiped)
 	}
-	if off := serverClockOffset(t, wiped) - age - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
+	if off := serverClockOffset(t, wiped) - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
 		t.Fatalf("setup: wiped server has clock offset %v and keys %q", off+step, wiped.keys(t))
 	}
 
-	rivals := []*Locker{known}
-	if step < 0 || !running { // otherwise, see TestForwardClockStepHidesRestartFromNewClient
-		rivals = append(rivals, newServerLocker(t, nodes, cfg))
-	}
-	for _, b := range rivals {
+	for _, b := range []*Locker{known, newUnmarkedLocker(t, nodes, cfg)} {
 		poll.Equal(t, "an attempt depends on the wiped node", true, func() bool {
 			_, err := b.TryAcquire(context.Background(), "k")
 			var failure *AttemptError
@@ -353,14 +344,11 @@ func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
 	}
 }
 
-// This test documents a limitation. Redis derives its uptime from the wall
-// clock, so a forward step after startup hides the restart from a new client.
-// Redis must therefore start after time synchronization; see
-// docs/operations.md.
-func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
+// Redis derives its uptime from the wall clock, so a step makes a new server look old or unborn.
+func TestClockStepDoesNotHideRestartFromNewClient(t *testing.T) {
 	t.Parallel()
-	for step, deceived := range map[time.Duration]bool{time.Minute: true, -time.Minute: false} {
-		redisproc.RequireClock(t)
+	redisproc.RequireClock(t)
+	for _, step := range []time.Duration{time.Minute, -time.Minute} {
 		cfg := quarantineConfig()
 		cfg.MaxTTL = 40 * time.Second
 		s := startServer(t, redisproc.Options{SkewedClock: true})
@@ -368,16 +356,9 @@ func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitStep(t, s)
-		l := newServerLocker(t, []Node{s.node()}, cfg)
-		lease, err := l.TryAcquire(context.Background(), "k")
-		var failure *AttemptError
-		switch {
-		case deceived && err != nil:
-			t.Errorf("forward step: got %v, want success", err)
-		case deceived:
-			lease.Release(context.Background())
-		case !errors.As(err, &failure) || failure.Votes[0].Quarantined < 30*time.Second:
-			t.Errorf("backward step: got %v, want a quarantine of at least 30s", err)
+		l := newUnmarkedLocker(t, []Node{s.node()}, cfg)
+		if failure := mustLackQuorum(t, l, "k"); failure.Votes[0].Quarantined < 30*time.Second {
+			t.Errorf("step of %v: got %v, want a quarantine of at least 30s", step, failure)
 		}
 	}
 }

@@ -147,7 +147,7 @@ func TestREADMEProgramOnThreeMasters(t *testing.T) {
 		t.Fatalf("the diff does not apply:\n%s", program)
 	}
 	// Shorten the quarantine, and the wait without a quorum.
-	program = strings.NewReplacer("Strict: true", "Strict: true, MaxTTL: 5 * time.Second", "time.Minute", "15 * time.Second").Replace(program)
+	program = strings.NewReplacer(`KeyPrefix: "lock:"`, `KeyPrefix: "lock:", MaxTTL: 5 * time.Second`, "time.Minute", "15 * time.Second").Replace(program)
 	binary := buildProgram(t, program)
 	for stopped, want := range []string{"building the report", "building the report", "no quorum"} {
 		out, err := exec.CommandContext(t.Context(), binary).CombinedOutput()

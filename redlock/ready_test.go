@@ -64,8 +64,8 @@ func TestReadyGivesEachNodesReason(t *testing.T) {
 
 func TestReadyReturnsWhenQuarantineEnds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(1)
-		l := newLocker(t, nodes, Config{Strict: true}).WithMaxWait(time.Second) // which Ready ignores
+		_, nodes := unusedNodes(1)
+		l := newLocker(t, nodes, Config{}).WithMaxWait(time.Second) // which Ready ignores
 		_, err := l.TryAcquire(t.Context(), "k")
 		failure, ok := errors.AsType[*AttemptError](err)
 		if !ok || failure.Votes[0].Quarantined == 0 {
@@ -98,8 +98,8 @@ func TestReadyNoticesHangThatOtherCallsWaitFor(t *testing.T) {
 
 func TestReadyEndsWithClose(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(1)
-		l := newLocker(t, nodes, Config{Strict: true})
+		_, nodes := unusedNodes(1)
+		l := newLocker(t, nodes, Config{})
 		time.AfterFunc(time.Second, func() { l.Close(t.Context()) })
 		if err := l.Ready(t.Context()); !errors.Is(err, ErrClosed) {
 			t.Errorf("got %v, want ErrClosed", err)

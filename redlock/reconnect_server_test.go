@@ -95,7 +95,9 @@ func lockerBehindProxy(t *testing.T, s *redisproc.TestServer, cfg redlock.Config
 	}
 	t.Cleanup(p.Close)
 	o := &redis.Options{Addr: p.Addr(), Username: "locks", Password: "secret", DialTimeout: batchtest.HangTimeout}
-	l, err := redlock.New([]redlock.Node{redlock.Redis(o)}, cfg)
+	nodes := []redlock.Node{redlock.Redis(o)}
+	redlock.MarkUnused(t, nodes, cfg)
+	l, err := redlock.New(nodes, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,9 +117,9 @@ func TestCallsSurviveDeadConnectionThatCannotBeKilled(t *testing.T) {
 		denied []any
 		cfg    redlock.Config
 	}{
-		{[]any{"-client"}, redlock.Config{DurableNodes: true}},
-		{[]any{"-@dangerous", "+info"}, redlock.Config{DurableNodes: true, Fenced: true}},
-		{[]any{"-@dangerous"}, redlock.Config{DurableNodes: true, AllowUnidentified: true}},
+		{[]any{"-client"}, redlock.Config{}},
+		{[]any{"-@dangerous", "+info"}, redlock.Config{Fenced: true}},
+		{[]any{"-@dangerous"}, redlock.Config{AllowUnidentified: true}},
 		{[]any{"-@dangerous", "+info"}, redlock.Config{BestEffort: true}},
 	} {
 		for _, fault := range []string{"reply lost", "dropped"} {

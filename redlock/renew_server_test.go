@@ -34,7 +34,8 @@ func TestContendedLeasesSurviveMinorityFailure(t *testing.T) {
 
 func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 	const clients, keys = 4, 300
-	servers, _ := startServers(t, n)
+	servers, direct := startServers(t, n)
+	MarkUnused(t, direct, Config{})
 	minority := n - quorum.Majority(n)
 
 	var renewed sync.Map // by token digest

@@ -135,7 +135,8 @@ func openImpatiently(t *testing.T, addrs []string, trace *Trace) *Locker {
 	for _, addr := range addrs {
 		nodes = append(nodes, Redis(&redis.Options{Addr: addr}))
 	}
-	l, err := New(nodes, Config{DurableNodes: true, Trace: trace})
+	MarkUnused(t, nodes, Config{})
+	l, err := New(nodes, Config{Trace: trace})
 	if err != nil {
 		t.Fatal(err)
 	}

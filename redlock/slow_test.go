@@ -80,8 +80,8 @@ func TestOnlyNodeMayBeSlow(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"defaults":    {},
 		"best effort": {BestEffort: true},
-		"everything":  {Strict: true, Fenced: true, Fair: true},
-		"leader":      {Strict: true, TTL: 15 * time.Second, Notice: 5 * time.Second},
+		"everything":  {Fenced: true, Fair: true},
+		"leader":      {TTL: 15 * time.Second, Notice: 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -124,29 +124,26 @@ func TestOnlyServerMayBeSlow(t *testing.T) {
 	}
 	for name, start := range map[string]func(t *testing.T, p *redisproc.Proxy) *Locker{
 		"running Locker": func(t *testing.T, p *redisproc.Proxy) *Locker {
-			l := newServerLocker(t, []Node{Redis(&redis.Options{Addr: p.Addr()})}, Config{DurableNodes: true})
+			l := newServerLocker(t, []Node{Redis(&redis.Options{Addr: p.Addr()})}, Config{})
 			if err := l.Do(t.Context(), "warm", func(context.Context, *Lease) error { return nil }); err != nil {
 				t.Fatal(err)
 			}
 			p.Lag(slowReply)
 			return l
 		},
-		"new Locker": func(t *testing.T, p *redisproc.Proxy) *Locker {
+		"new Locker with BestEffort": func(t *testing.T, p *redisproc.Proxy) *Locker {
 			p.Lag(slowReply)
 			return newServerLocker(t, []Node{Redis(&redis.Options{Addr: p.Addr()})}, Config{BestEffort: true})
 		},
-		"new Locker with Strict, from a client": func(t *testing.T, p *redisproc.Proxy) *Locker {
-			if serverVersion(t) < 7 {
-				t.Skip("needs Redis 7") // an older server may not support Strict
-			}
+		"new Locker from a client": func(t *testing.T, p *redisproc.Proxy) *Locker {
 			client := redis.NewClient(&redis.Options{Addr: p.Addr(), DialTimeout: 2 * slowReply})
 			t.Cleanup(func() { client.Close() })
-			nodes, cfg := []Node{FromClient(client)}, Config{Strict: true, Fenced: true}
+			nodes, cfg := []Node{FromClient(client)}, Config{Fenced: true}
 			if err := InitUnused(t.Context(), nodes, cfg); err != nil {
 				t.Fatal(err)
 			}
 			p.Lag(slowReply)
-			return newServerLocker(t, nodes, cfg)
+			return newUnmarkedLocker(t, nodes, cfg)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -39,7 +39,7 @@ var workloads = []workload{
 	{"cycles", Config{}, startCycles},
 	{"cycles on few keys", Config{}, startCyclesOnFewKeys},
 	{"holds", Config{}, startHolds},
-	{"holds with all options", Config{Strict: true, Fenced: true, Fair: true}, startHolds},
+	{"holds with all options", Config{Fenced: true, Fair: true}, startHolds},
 	{"locks left to expire", Config{}, startForgottenLocks},
 	{"waiters that give up", Config{Fair: true}, startImpatientWaiters},
 	{"extensions of one key", Config{}, startExtensions},

@@ -16,7 +16,7 @@ import (
 
 // zonedHosts returns Lockers that are each closest to another node.
 func zonedHosts(t *testing.T, hosts int, nodeTimeout time.Duration, mem []*nodetest.Node) (lockers []*redlock.Locker) {
-	config := redlock.Config{NodeTimeout: nodeTimeout, DurableNodes: true, AllowUnidentified: true}
+	config := redlock.Config{NodeTimeout: nodeTimeout, AllowUnidentified: true}
 	for host := range hosts {
 		var ways []*nodetest.Way
 		for i, n := range mem {

@@ -98,7 +98,7 @@ func lastReplan(l *Locker) clock.Instant {
 func TestWatchdogReplansOnlyAfterClockJump(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
-		skewed := clock.NewSkewed(1.001)
+		skewed := NewClock(1.001)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
 		acquire(t, l, "k")
 		for name, jump := range map[string]func(time.Duration){"step": skewed.Step, "suspend": skewed.Suspend} {
@@ -143,7 +143,7 @@ func TestWatchdogDetectsHiddenClockJumps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
-				skewed := clock.NewSkewed(1)
+				skewed := NewClock(1)
 				l := newLocker(t, nodes, Config{TTL: ttl, Clock: skewed})
 				acquire(t, l, "earlier")
 				time.Sleep(maxTick / 2)
@@ -173,7 +173,7 @@ func TestWatchdogDetectsHiddenClockJumps(t *testing.T) {
 func TestWatchdogIgnoresReadingFromBeforeSuspend(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
-		skewed := clock.NewSkewed(1)
+		skewed := NewClock(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
 		lease := acquire(t, l, "k")
 		done, old := lease.Context().Done(), skewed.Now()
@@ -194,7 +194,7 @@ func TestWatchdogTicksForShortestLease(t *testing.T) {
 	for _, wait := range []time.Duration{time.Millisecond, 55 * time.Millisecond} {
 		bubble.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
-			skewed := clock.NewSkewed(1)
+			skewed := NewClock(1)
 			l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
 			short, err := l.WithTTL(200 * time.Millisecond)
 			if err != nil {
@@ -266,7 +266,7 @@ func TestWatchdogKnowsTokensOfItsLeases(t *testing.T) {
 func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
-		skewed := clock.NewSkewed(1)
+		skewed := NewClock(1)
 		l := newLocker(t, nodes, Config{Clock: skewed})
 		done := acquire(t, l, "k").Context().Done()
 		time.Sleep(time.Second)
@@ -284,7 +284,7 @@ func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
 func TestWatchdogSlowsDownAfterShortLease(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
-		c := &countingClock{Clock: clock.NewSkewed(1)}
+		c := &countingClock{Clock: NewClock(1)}
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
 		short, err := l.WithTTL(20 * time.Millisecond)
 		if err != nil {
