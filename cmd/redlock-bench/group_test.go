@@ -122,20 +122,19 @@ func TestGroupErrorsNameFlags(t *testing.T) {
 		"CLUSTER", "redis+cluster://:"+groupPassword+"@"+addr,
 	).Replace
 	for args, want := range map[string]string{
-		"run -nodes SENTINEL":                            "Sentinel group, which requires -strict",
-		"run -nodes CLUSTER":                             "Cluster, which requires -strict",
-		"run -fair -nodes SENTINEL":                      "if a rare second holder does no harm, pass -best-effort",
-		"compare -quick -nodes CLUSTER":                  "if a rare second holder does no harm, with run -best-effort",
-		"doctor -nodes SENTINEL":                         "requires -strict",
-		"doctor -strict -nodes CLUSTER":                  "flag -prefix: node 1 is a Cluster",
-		"init -prefix locks: -nodes CLUSTER":             "flag -prefix: node 1 is a Cluster",
-		"run -nodes CLUSTER?shards=3":                    "Cluster, which requires -strict",
-		"init -prefix {a}: -nodes CLUSTER?shards=3":      "remove the braces",
-		"free -prefix a{ -nodes CLUSTER?shards=3 k":      "remove the braces",
-		"compare -nodes SENTINEL":                        "compare does not support",
-		"compare -nodes CLUSTER":                         "compare does not support",
-		"compare -with quorumlock-strict -nodes " + addr: "flag -with: quorumlock-strict requires",
-		"drill -strict -nodes SENTINEL":                  "cannot inject faults into other nodes",
+		"run -nodes SENTINEL":                       "Sentinel group, which requires -strict",
+		"run -nodes CLUSTER":                        "Cluster, which requires -strict",
+		"run -fair -nodes SENTINEL":                 "if a rare second holder does no harm, pass -best-effort",
+		"compare -quick -nodes CLUSTER":             "if a rare second holder does no harm, with run -best-effort",
+		"doctor -nodes SENTINEL":                    "requires -strict",
+		"doctor -strict -nodes CLUSTER":             "flag -prefix: node 1 is a Cluster",
+		"init -prefix locks: -nodes CLUSTER":        "flag -prefix: node 1 is a Cluster",
+		"run -nodes CLUSTER?shards=3":               "Cluster, which requires -strict",
+		"init -prefix {a}: -nodes CLUSTER?shards=3": "remove the braces",
+		"free -prefix a{ -nodes CLUSTER?shards=3 k": "remove the braces",
+		"compare -nodes SENTINEL":                   "compare does not support",
+		"compare -nodes CLUSTER":                    "compare does not support",
+		"drill -strict -nodes SENTINEL":             "cannot inject faults into other nodes",
 	} {
 		if text := bench.Check(t, cli.ExitUsage, want, strings.Fields(expand(args))...); strings.Contains(text, groupPassword) || strings.Contains(text, "Config.") {
 			t.Errorf("%s: %s", args, text)
@@ -154,15 +153,5 @@ func TestStrictDoesNotWaitForOwnNodes(t *testing.T) {
 				t.Error(text)
 			}
 		})
-	}
-}
-
-func TestCompareReportsCostOfStrict(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,quorumlock-strict -c 1 -reps 1 -d 100ms -json -"
-	if text := bench.Check(t, cli.ExitOK, "quorumlock, strict", strings.Fields(args)...); strings.Contains(text, "keys left") || strings.Contains(text, "first error") {
-		t.Error(text)
 	}
 }

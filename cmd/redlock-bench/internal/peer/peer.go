@@ -22,8 +22,6 @@ type Library struct {
 	Renews bool   `json:"-"`      // whether leases implement RenewableLease and call Site.Trace
 	Setup  string `json:"setup"`  // relevant defaults and all non-default settings
 
-	Optional bool `json:"-"` // whether a comparison omits the library unless -with names it
-
 	// Commands lists what an ACL must permit besides SET, GET, MGET, DEL, PTTL,
 	// PEXPIRE, EVAL and EVALSHA, in ACL notation. It omits the needs of Config.Fair.
 	Commands []string `json:"-"`
@@ -117,7 +115,7 @@ func Version(module string) string {
 
 // All lists the supported libraries, starting with quorumlock.
 var All = []Library{
-	quorumlockLibrary, fencedLibrary, strictLibrary, fairLibrary, singleNodeLibrary,
+	quorumlockLibrary, fencedLibrary, fairLibrary, singleNodeLibrary,
 	redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary, rueidisDefaultLibrary,
 }
 

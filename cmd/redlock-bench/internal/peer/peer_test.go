@@ -10,7 +10,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -20,9 +19,6 @@ func TestEveryLockLocks(t *testing.T) {
 	redisproc.Require(t)
 	for _, l := range All {
 		t.Run(l.Name, func(t *testing.T) {
-			if l.Name == StrictName {
-				clitest.RequireStrict(t)
-			}
 			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true, NodeTimeout: quorumlockTTL / 4}
 			mine, theirs := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

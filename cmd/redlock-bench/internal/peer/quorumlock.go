@@ -47,29 +47,6 @@ var fencedLibrary = Library{
 	},
 }
 
-// StrictName is the name of quorumlock with Config.Strict. Opening it calls
-// [redlock.Init], so the nodes must be new.
-const StrictName = "quorumlock-strict"
-
-var strictLibrary = Library{
-	Name: StrictName, Title: "quorumlock, strict", Module: quorumlockLibrary.Module, Renews: true, Optional: true,
-	Setup:   "quorumlock's settings, plus Strict, after Init",
-	Does:    append([]string{"quarantine after a flush, failover or clock jump"}, quorumlockLibrary.Does...),
-	DoesNot: quorumlockLibrary.DoesNot,
-	open: func(s Site) (Locker, error) {
-		cfg := s.QuorumConfig()
-		cfg.Strict = true
-		nodes, err := admin.ParseNodes(s.URLs, s.Certificates)
-		if err == nil {
-			err = redlock.Init(context.Background(), nodes, cfg)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return Dialer(s.Certificates)(s.URLs, cfg)
-	},
-}
-
 // FairName is the name of quorumlock with Config.Fair.
 const FairName = "quorumlock-fair"
 
