@@ -19,8 +19,8 @@ func TestRepeatedNodesAccumulate(t *testing.T) {
 	}
 	bench.Check(t, cli.ExitOK, "3 of 3", append([]string{"locks"}, flags...)...)
 	bench.Check(t, cli.ExitOK, "freed on 3 of 3", append(append([]string{"free", "-yes"}, flags...), "k")...)
-	bench.Check(t, cli.ExitProblems, "of 3 nodes may vote", append([]string{"doctor"}, flags...)...)
-	bench.Check(t, cli.ExitOK, "no lock left on 3 of 3 nodes", append([]string{"run", "-durable", "-n", "4", "-c", "1"}, flags...)...)
+	bench.Check(t, cli.ExitProblems, "of 3 nodes may vote", append([]string{"doctor", "-max-ttl", "1h"}, flags...)...)
+	bench.Check(t, cli.ExitOK, "no lock left on 3 of 3 nodes", append([]string{"run", "-n", "4", "-c", "1"}, flags...)...)
 	dead := []string{"compare", "-nodes", deadNode(t), "-nodes", deadNode(t), "-nodes", deadNode(t)}
 	bench.Check(t, cli.ExitFailure, "0 of 3 nodes reachable", dead...)
 }
@@ -29,7 +29,7 @@ func TestNodesAcceptCommonAddressForms(t *testing.T) {
 	clients, urls := clitest.StartRedis(t)
 	list := clients[0].Options().Addr + " valkey://" + clients[1].Options().Addr + "\n" + strings.ToUpper(urls[2]) + "\n"
 	bench.Check(t, cli.ExitOK, "no locks", "locks", "-nodes", list, "-nodes", list)
-	bench.Check(t, cli.ExitOK, "verdict: clean", "run", "-durable", "-n", "4", "-c", "1", "-nodes", list)
+	bench.Check(t, cli.ExitOK, "verdict: clean", "run", "-n", "4", "-c", "1", "-nodes", list)
 	bench.Check(t, cli.ExitUsage, "duplicate", "locks", "-nodes", list, "-nodes", urls[0])
 	bench.Check(t, cli.ExitUsage, "empty", "locks", "-nodes", "", "-nodes", list)
 	bench.Check(t, cli.ExitUsage, "database number", "locks", "-nodes", urls[0]+"/x")
@@ -70,7 +70,7 @@ func TestLoadReadsEnvironmentOnlyIfAsked(t *testing.T) {
 	sendAll(t, "ACL SETUSER locker ~redlock-bench:* +scan", clients...)
 	t.Setenv(cli.NodesEnv, strings.Join(urls, "\n"))
 	addr := clients[0].Options().Addr
-	if text := bench.Check(t, cli.ExitOK, addr, onNodes(shortRun+" -durable -json -", "env")...); strings.Contains(text, "hunter2") {
+	if text := bench.Check(t, cli.ExitOK, addr, onNodes(shortRun+" -json -", "env")...); strings.Contains(text, "hunter2") {
 		t.Errorf("the report has the password: %s", text)
 	}
 	bench.Check(t, cli.ExitOK, `"nodes": "remote"`, onNodes(shortCompare+" -with redsync -json -", "env")...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
@@ -23,7 +24,11 @@ const (
 func acquireWith(t *testing.T, name string, urls []string, key string) peer.Lease {
 	t.Helper()
 	lock, _ := peer.Named(name)
-	l, err := lock.Open(peer.Site{URLs: urls, TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Fresh: true})
+	site := peer.Site{URLs: urls, TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}
+	if lock.IsQuorumlock() {
+		(&cluster.Cluster{URLs: urls}).Mark(t.Context(), site.QuorumConfig(), nil)
+	}
+	l, err := lock.Open(site)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -40,9 +41,9 @@ func testGroup(t *testing.T, url, facts string, master *redisproc.Server, master
 	with := func(args ...string) []string {
 		return append([]string{args[0], "-nodes", url, "-prefix", "{locks}:"}, args[1:]...)
 	}
-	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", url, "-strict", "-fenced", "-ttl", "2s", "-n", "8", "-c", "2")
+	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", url, "-fenced", "-n", "8", "-c", "2")
 	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", url, "-best-effort", "-n", "8", "-c", "2")
-	checkProcess(t, cli.ExitProblems, facts, with("doctor", "-strict")...)
+	checkProcess(t, cli.ExitProblems, facts, with("doctor", "-max-ttl", "1h")...)
 	for _, m := range masters {
 		if keys, err := connect(m).Keys(t.Context(), "*").Result(); len(keys) > 0 || err != nil {
 			t.Errorf("run and doctor left keys %q, %v", keys, err)
@@ -72,6 +73,7 @@ func TestCommandsWorkOnSentinelGroup(t *testing.T) {
 	clitest.RequireStrict(t)
 	g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{
 		Replicas: 1, DownAfter: time.Minute, Password: groupPassword, SentinelPassword: groupPassword + "s",
+		Args: []string{"--min-replicas-to-write", "1"},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +106,7 @@ func TestCommandsWorkOnCluster(t *testing.T) {
 	}
 	// testGroup also checks that these runs leave no keys.
 	shards := "redis+cluster://:" + groupPassword + "@" + seed.Addr() + "?shards=3"
-	text := checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-strict", "-fenced", "-fair", "-ttl", "2s", "-n", "8", "-c", "2")
+	text := checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-fenced", "-fair", "-n", "8", "-c", "2")
 	for warning, want := range map[string]int{"the whole cluster stops": 1, "avoid a failover": 1, "no lock can be acquired": 0, "MaxTTL": 0} {
 		if got := strings.Count(text, warning); got != want {
 			t.Errorf("got %q %d times, want %d: %s", warning, got, want, text)
@@ -122,19 +124,14 @@ func TestGroupErrorsNameFlags(t *testing.T) {
 		"CLUSTER", "redis+cluster://:"+groupPassword+"@"+addr,
 	).Replace
 	for args, want := range map[string]string{
-		"run -nodes SENTINEL":                       "Sentinel group, which requires -strict",
-		"run -nodes CLUSTER":                        "Cluster, which requires -strict",
-		"run -fair -nodes SENTINEL":                 "if a rare second holder does no harm, pass -best-effort",
-		"compare -quick -nodes CLUSTER":             "if a rare second holder does no harm, with run -best-effort",
-		"doctor -nodes SENTINEL":                    "requires -strict",
-		"doctor -strict -nodes CLUSTER":             "flag -prefix: node 1 is a Cluster",
+		"compare -quick -nodes CLUSTER":             "measure it with the run command",
+		"doctor -nodes CLUSTER":                     "flag -prefix: node 1 is a Cluster",
 		"init -prefix locks: -nodes CLUSTER":        "flag -prefix: node 1 is a Cluster",
-		"run -nodes CLUSTER?shards=3":               "Cluster, which requires -strict",
 		"init -prefix {a}: -nodes CLUSTER?shards=3": "remove the braces",
 		"free -prefix a{ -nodes CLUSTER?shards=3 k": "remove the braces",
 		"compare -nodes SENTINEL":                   "compare does not support",
 		"compare -nodes CLUSTER":                    "compare does not support",
-		"drill -strict -nodes SENTINEL":             "cannot inject faults into other nodes",
+		"drill -nodes SENTINEL":                     "cannot inject faults into other nodes",
 	} {
 		if text := bench.Check(t, cli.ExitUsage, want, strings.Fields(expand(args))...); strings.Contains(text, groupPassword) || strings.Contains(text, "Config.") {
 			t.Errorf("%s: %s", args, text)
@@ -142,14 +139,15 @@ func TestGroupErrorsNameFlags(t *testing.T) {
 	}
 }
 
-func TestStrictDoesNotWaitForOwnNodes(t *testing.T) {
-	for _, nodes := range []string{"embedded:3", "spawn:3"} {
-		t.Run(nodes, func(t *testing.T) {
-			if nodes == "spawn:3" {
-				clitest.RequireStrict(t)
+func TestCommandsDoNotWaitForOwnNodes(t *testing.T) {
+	for _, args := range []string{"-nodes embedded:3", "-nodes spawn:3", "-nodes embedded:3 -strict"} {
+		t.Run(args, func(t *testing.T) {
+			if strings.Contains(args, "spawn") {
+				redisproc.Require(t)
 			}
-			bench.Check(t, cli.ExitOK, "3 of 3 nodes may vote", "doctor", "-strict", "-nodes", nodes)
-			if text := bench.Check(t, cli.ExitOK, `"strict": true`, "run", "-strict", "-nodes", nodes, "-n", "8", "-c", "2", "-json", "-"); strings.Contains(text, "waiting") {
+			bench.Check(t, cli.ExitOK, "3 of 3 nodes may vote", strings.Fields("doctor "+args)...)
+			want := fmt.Sprintf(`"strict": %t`, strings.Contains(args, "-strict"))
+			if text := bench.Check(t, cli.ExitOK, want, strings.Fields(shortRun+" -json - "+args)...); strings.Contains(text, "waiting") {
 				t.Error(text)
 			}
 		})

@@ -5,7 +5,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -101,26 +100,18 @@ func checkMeasured(t *testing.T, args []string) string {
 	return stderr
 }
 
-func TestCommandsWaitForNewServers(t *testing.T) {
+func TestCommandsDoNotWaitForNewServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	_, urls := clitest.StartRedis(t)
-	var ran, compared, peerOnly string
-	var commands sync.WaitGroup
-	commands.Go(func() { ran = bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, urls...)...) })
-	commands.Go(func() { compared = checkMeasured(t, onNodes(shortCompare+" -with quorumlock", urls...)) })
-	commands.Go(func() { peerOnly = checkMeasured(t, onNodes(shortCompare+" -with redsync", urls...)) })
-	commands.Wait()
-	for _, text := range []string{ran, compared} {
-		if !strings.Contains(text, " 5s left") || strings.Contains(text, "no quorum") {
-			t.Errorf("want a countdown to the end of the quarantine:\n%s", text)
-		}
+	clients, urls := clitest.StartRedis(t)
+	text := bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, urls...)...)
+	text += checkMeasured(t, onNodes(shortCompare+" -with quorumlock,quorumlock-single", urls...))
+	if strings.Contains(text, "cannot vote") || strings.Contains(text, "no quorum") {
+		t.Errorf("want no quarantine:\n%s", text)
 	}
-	if strings.Contains(peerOnly, "cannot vote") {
-		t.Errorf("a library without a quarantine had to wait:\n%s", peerOnly)
-	}
+	checkNoKeys(t, clients)
 }
 
 func TestRunListsAllMissingGrants(t *testing.T) {
@@ -140,7 +131,7 @@ func TestRunListsAllMissingGrants(t *testing.T) {
 			for i := range urls {
 				urls[i] += test.path
 			}
-			args := onNodes(shortRun+" -durable "+test.flags, urls...)
+			args := onNodes(shortRun+" "+test.flags, urls...)
 			applyGrants(t, args, clients)
 			if text := bench.Check(t, cli.ExitOK, "verdict: clean", args...); strings.Contains(text, "permission") {
 				t.Error(text)
@@ -160,7 +151,7 @@ func TestCompareListsGrantsOfAllLibraries(t *testing.T) {
 		t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 	}
 	sendAll(t, "ACL SETUSER locker -exists -time", clients...)
-	args := onNodes(shortCompare+" -durable -with quorumlock-fenced,quorumlock-fair,redsync,redislock,rueidislock", urls...)
+	args := onNodes(shortCompare+" -with quorumlock-fenced,quorumlock-fair,redsync,redislock,rueidislock", urls...)
 	applyGrants(t, args, clients)
 	if text := checkMeasured(t, args); strings.Contains(text, "permission") {
 		t.Error(text)
@@ -187,7 +178,7 @@ func TestClusterMemberGetsURLToUse(t *testing.T) {
 		members = append(members, "redis://:"+groupPassword+"@"+addr)
 	}
 	url := "redis+cluster://:PASSWORD@" + g.Addrs()[0] + "?shards=3"
-	for _, line := range []string{shortRun, shortRun + " -strict", shortRun + " -best-effort", shortCompare} {
+	for _, line := range []string{shortRun, shortRun + " -best-effort", shortCompare} {
 		for range 10 { // a third of the random prefixes are in the member's own slots
 			bench.Check(t, cli.ExitFailure, url, onNodes(line, members[0])...)
 		}
@@ -195,7 +186,7 @@ func TestClusterMemberGetsURLToUse(t *testing.T) {
 			t.Errorf("want one URL for all members: %s", text)
 		}
 	}
-	bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun+" -strict -ttl 2s", strings.Replace(url, "PASSWORD", groupPassword, 1))...)
+	bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, strings.Replace(url, "PASSWORD", groupPassword, 1))...)
 }
 
 func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
@@ -207,7 +198,7 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 		"ACL SETUSER default -scan":                              "ACL SETUSER default +scan",
 	} {
 		clients, urls := clitest.StartRedis(t)
-		args := onNodes(shortRun+" -durable", urls...)
+		args := onNodes(shortRun, urls...)
 		sendAll(t, fault, clients[0])
 		bench.Check(t, cli.ExitOK, want, args...)
 		sendAll(t, fault, clients[1])
@@ -217,13 +208,15 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 	}
 }
 
-func TestRunStopsWithoutEvalUnlessScriptIsLoaded(t *testing.T) {
+// Only the marker needs EVAL once the script of a release is loaded.
+func TestBestEffortRunStopsWithoutEvalUnlessScriptIsLoaded(t *testing.T) {
 	t.Parallel()
 	clients, urls := clitest.StartRedis(t)
-	args := onNodes(shortRun+" -durable", urls[0])
+	args := onNodes(shortRun+" -best-effort", urls[0])
 	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
 	sendAll(t, "ACL SETUSER default -eval", clients...) // the run has loaded the script
 	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
+	bench.Check(t, cli.ExitFailure, "ACL SETUSER default +eval", onNodes(shortRun, urls[0])...)
 	sendAll(t, "SCRIPT FLUSH", clients...)
 	bench.Check(t, cli.ExitFailure, "EVAL is denied", args...)
 }
@@ -233,18 +226,18 @@ func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
 	redisproc.Require(t)
 	for _, command := range []string{"EVAL", "EVALSHA", "MGET"} {
 		s := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--rename-command", command, "hidden"}})
-		bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(shortRun+" -durable", "redis://"+s.Addr())...)
+		bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(shortRun, "redis://"+s.Addr())...)
 	}
 }
 
 func TestRunMeasuresDespiteWarnings(t *testing.T) {
 	t.Parallel()
 	clients, urls := clitest.StartRedis(t)
-	sendAll(t, "CONFIG SET maxmemory 1gb", clients...)
-	sendAll(t, "CONFIG SET maxmemory-policy allkeys-lru", clients...)
+	sendAll(t, "CONFIG SET maxmemory 1gb", clients[2])
+	sendAll(t, "CONFIG SET maxmemory-policy allkeys-lru", clients[2])
 	sendAll(t, "ACL SETUSER default -pexpire", clients...)
-	text := bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun+" -durable", deadNode(t), urls[0], urls[1])...)
-	for _, want := range []string{"evicts keys", "ACL SETUSER default +pexpire"} {
+	text := bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, urls...)...)
+	for _, want := range []string{"noeviction", "ACL SETUSER default +pexpire"} {
 		if strings.Count(text, want) != 1 {
 			t.Errorf("want one warning with %q: %s", want, text)
 		}

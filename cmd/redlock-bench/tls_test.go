@@ -19,11 +19,11 @@ type tlsCommand struct {
 }
 
 var tlsCommands = []tlsCommand{
-	{"init -max-ttl 1h -prefix {locks}:", "locks can be acquired", cli.ExitProblems},
-	{"doctor -strict -max-ttl 1h -node-timeout 2s -prefix {locks}:", "1 of 1 nodes may vote", cli.ExitProblems},
+	{"init -unused -max-ttl 1h -prefix {locks}:", "locks can be acquired", cli.ExitProblems},
+	{"doctor -max-ttl 1h -node-timeout 2s -prefix {locks}:", "1 of 1 nodes may vote", cli.ExitProblems},
 	{"locks", "no locks", cli.ExitProblems},
 	{"free -yes -prefix {locks}: k", "the lock is not held", cli.ExitFailure},
-	{"run -strict -ttl 2s -n 4 -c 1", "no lock left on 1 of 1 node", cli.ExitFailure},
+	{"run -n 4 -c 1", "no lock left on 1 of 1 node", cli.ExitFailure},
 }
 
 func (c tlsCommand) args(nodeURL string, flags ...string) []string {
@@ -125,7 +125,7 @@ func TestCompareUsesTLSFlags(t *testing.T) {
 	t.Parallel()
 	n := clitest.StartTLS(t, "server")
 	n.RequireClientCertificates(t)
-	args := strings.Fields("compare -durable -modes uncontended -c 1 -reps 1 -d 100ms -nodes " + n.URL)
+	args := strings.Fields("compare -modes uncontended -c 1 -reps 1 -d 100ms -nodes " + n.URL)
 	bench.Check(t, cli.ExitFailure, "-cacert", args...)
 	// Without results, compare exits with 1.
 	for _, library := range []string{"quorumlock", "quorumlock-fenced", "quorumlock-fair", "redsync", "redislock", "rueidislock"} {

@@ -36,11 +36,11 @@ func TestCommandsAllowUnidentifiedNodes(t *testing.T) {
 		}
 	}
 	compare := strings.Fields("compare -modes uncontended -with quorumlock -c 1 -reps 1 -d 500ms -json - -nodes " + urls[0])
-	if text := bench.Check(t, cli.ExitFailure, "-allow-unidentified", compare...); strings.Contains(text, "-best-effort") {
-		t.Errorf("compare suggests a flag that it lacks: %s", text)
-	}
-	text := bench.Check(t, cli.ExitOK, `"allow_unidentified": true`, append(compare, "-allow-unidentified")...)
-	if !regexp.MustCompile(`"cycles": [1-9]`).MatchString(text) {
-		t.Errorf("compare acquired no lock: %s", text)
+	bench.Check(t, cli.ExitFailure, "-allow-unidentified", compare...)
+	for flag, field := range map[string]string{"-allow-unidentified": "allow_unidentified", "-best-effort": "best_effort"} {
+		text := bench.Check(t, cli.ExitOK, `"`+field+`": true`, append(compare, flag)...)
+		if !regexp.MustCompile(`"cycles": [1-9]`).MatchString(text) {
+			t.Errorf("compare %s acquired no lock: %s", flag, text)
+		}
 	}
 }

@@ -45,8 +45,8 @@ type Options struct {
 	// previous address. If empty, a free port on 127.0.0.1 is used.
 	Addr string
 
-	// Uptime is the initial uptime reported by INFO. A server that has never run before cannot have
-	// lost keys, so it can safely report a long uptime to avoid being quarantined by lockers.
+	// Uptime is the initial uptime reported by INFO. It does not spare a new server its first
+	// quarantine; redlock.InitUnused does.
 	Uptime time.Duration
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // longestTTL is the longest TTL, in milliseconds, that is passed to miniredis. It stores
-// a TTL in a time.Duration, which the TTL of a Config.Strict marker key can overflow.
+// a TTL in a time.Duration, which the TTL of a locker's marker key can overflow.
 const longestTTL = int64(100 * 365 * 24 * time.Hour / time.Millisecond)
 
 // longTTLs extends SET PX and PTTL to TTLs above longestTTL (100 years), which could overflow in

@@ -114,7 +114,7 @@ func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.
 }
 
 // FlushAbsences returns the absences that the flushes among acts cause for clients
-// that detect them and quarantine the node. need and maxTTL are as in [Outages].
+// without Config.BestEffort, which quarantine the node. need and maxTTL are as in [Outages].
 func FlushAbsences(acts []Played, need, maxTTL time.Duration) (all []history.Absence) {
 	for _, a := range acts {
 		if a.Fault != Flush || a.Err != nil {

@@ -22,7 +22,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -46,7 +45,6 @@ type Cluster struct {
 	URLs      []string      // the URL at which lockers reach each node
 	Nodes     []*nodes.Node // for fault injection; nil if the nodes are embedded or remote
 	ClockLead time.Duration // how early an embedded node may expire a key, or 0; lockers allow for it as drift
-	Durable   bool          // whether the nodes are assumed to keep their data, so that restarts need no quarantine
 
 	AllowUnidentified bool // if set, a node that denies INFO passes Inspect, as an "unknown server"
 
@@ -57,7 +55,7 @@ type Cluster struct {
 // Start starts the nodes of set, or attaches to them if they already run. If onDisk is
 // set, spawned nodes persist every write. On success, the caller must call Close.
 func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err error) {
-	c = &Cluster{Durable: set.Kind != cli.KindRemote} // only a drill makes local nodes lose data
+	c = new(Cluster)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -225,28 +223,6 @@ func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 	}
 }
 
-// DeleteMarkers deletes the marker key of Config.Strict under prefix from all nodes,
-// where it would otherwise stay for over a century. All lockers with that prefix must
-// be closed. It returns an error for each node that may still have the key.
-func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
-	all := cli.ListNodes(c.URLs)
-	errs := cli.FanOut(len(all), func(i int) error {
-		key := prefix + all[i].Shard.Tag + keyname.Marker
-		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
-		defer cancel()
-		d, err := c.NewMasterClient(ctx, all[i], key)
-		if err == nil {
-			defer d.Close()
-			err = checkDeleted(ctx, d, d.Del(ctx, key).Err(), key)
-		}
-		if err != nil {
-			return fmt.Errorf("key %s may be left on %s; delete it by hand: %w", key, all[i], err)
-		}
-		return nil
-	})
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-}
-
 // NewMasterClient returns a client, independent of any locker, for the current master of key on n,
 // which may be one server, a Sentinel group or a Redis Cluster.
 func (c *Cluster) NewMasterClient(ctx context.Context, n cli.Node, key string) (nodes.Direct, error) {
@@ -286,19 +262,24 @@ func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 	return keys, failed
 }
 
+// Unreachable returns the indexes of the nodes in found that did not reply, not even with an error.
+func Unreachable(found []NodeState) (indexes []int) {
+	for i, s := range found {
+		if _, replied := errors.AsType[redis.Error](s.Err); s.Err != nil && !replied {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
 // CheckUsable returns an error if a benchmark must not start: a node already has a lock key under
-// the inspected prefix, or no majority of the nodes replied. An error reply counts as a reply.
+// the inspected prefix, or no majority of the nodes is reachable.
 func CheckUsable(found []NodeState) error {
 	keys, notAsked := Leftovers(found)
 	if len(keys) > 0 {
 		return fmt.Errorf("run not started: %s already has key %q under this run's prefix; the key was not modified", keys[0].Node, keys[0].Key)
 	}
-	reachable := len(found)
-	for _, s := range notAsked {
-		if _, replied := errors.AsType[redis.Error](s.Err); !replied {
-			reachable--
-		}
-	}
+	reachable := len(found) - len(Unreachable(found))
 	if need := quorum.Majority(len(found)); reachable < need {
 		errs := []error{fmt.Errorf("no quorum: %d of %d nodes reachable, need %d", reachable, len(found), need)}
 		for _, s := range notAsked {

@@ -25,7 +25,8 @@ func TestMeasurementEndsWithItsParent(t *testing.T) {
 	}
 	defer on.Close()
 	var in task
-	in.Who, in.Workers, in.Length, in.Site.URLs, in.Site.Fresh = "quorumlock", 2, time.Minute, on.URLs, true
+	in.Who, in.Workers, in.Length, in.Site.URLs = "quorumlock", 2, time.Minute, on.URLs
+	on.Mark(t.Context(), in.Site.QuorumConfig(), nil)
 	text, err := json.Marshal(in)
 	if err != nil {
 		t.Fatal(err)

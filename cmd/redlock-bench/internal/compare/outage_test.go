@@ -21,7 +21,7 @@ func startRemote(t *testing.T, flags string) ([]*redisproc.TestServer, compareSe
 		servers = append(servers, s)
 		urls = append(urls, "redis://"+s.Addr())
 	}
-	return servers, parseSettings(t, flags+" -durable -nodes "+strings.Join(urls, ","))
+	return servers, parseSettings(t, flags+" -nodes "+strings.Join(urls, ","))
 }
 
 // setDuration changes *p until the test ends.

@@ -1,12 +1,15 @@
 package compare
 
 import (
-	"bytes"
 	"context"
+	"io"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestPeersNeedNoIndependentOrIdentifiedServers(t *testing.T) {
@@ -29,29 +32,59 @@ func TestPeersNeedNoIndependentOrIdentifiedServers(t *testing.T) {
 	}
 }
 
-// A countdownSpy cancels a comparison when it starts to wait for a quarantine.
-type countdownSpy context.CancelFunc
-
-func (cancel countdownSpy) Write(p []byte) (int, error) {
-	if bytes.HasPrefix(p, []byte("waiting: ")) {
-		cancel()
+// evict lets the servers evict keys.
+func evict(servers ...*redisproc.TestServer) {
+	for _, s := range servers {
+		s.Do("config", "set", "maxmemory", "1gb")
+		s.Do("config", "set", "maxmemory-policy", "allkeys-lru")
 	}
-	return len(p), nil
 }
 
-// The test skips the first check, so the new servers look like ones that restarted partway.
-func TestComparisonWaitsAfterRestart(t *testing.T) {
-	_, urls := clitest.StartRedis(t)
-	// The idle mode's TTL makes the quarantine outlast the test.
-	s, err := parseCompare(strings.Fields("-with quorumlock -modes uncontended,idle -leases 1000000 -nodes " + strings.Join(urls, ",")))
-	if err != nil {
+func TestComparisonNeedsBestEffortOnEvictingServers(t *testing.T) {
+	servers, s := startRemote(t, "-modes uncontended -with quorumlock,quorumlock-single -c 1 -reps 1")
+	evict(servers[1:]...)
+	c := contest{compareSettings: s, progress: io.Discard, measure: lockOnce}
+	r, err := c.report(t.Context())
+	if err == nil || r.status(err, false) != cli.ExitFailure || len(r.Measurements) > 0 {
+		t.Fatalf("got %+v, %v; want a failure before any measurement", r.Measurements, err)
+	}
+	for word, want := range map[string]bool{"noeviction": true, "pass -best-effort": true, "strict": false} {
+		if strings.Contains(strings.ToLower(err.Error()), word) != want {
+			t.Errorf("want %q in the error: %t; got %v", word, want, err)
+		}
+	}
+	wantNoMarkers(t, servers...)
+
+	c.bestEffort = true
+	r, err = c.report(t.Context())
+	wantMeasured(t, r, err)
+	wantNoMarkers(t, servers...)
+	if lock := r.Libraries[0]; !r.Settings.BestEffort || !strings.Contains(r.method(), "BestEffort") || strings.Contains(strings.Join(lock.Does, " "), "quarantine") {
+		t.Errorf("the report does not show the mode: %s, %+v", r.method(), lock)
+	}
+}
+
+// A majority is usable, but not the node of quorumlock-single.
+func TestMeasurementWithoutCyclesNamesTheCause(t *testing.T) {
+	servers, s := startRemote(t, "-modes uncontended -with quorumlock-single -c 1 -reps 1")
+	evict(servers[0])
+	hang := func(context.Context, task) (figures, error) { return figures{}, nil }
+	r, err := contest{compareSettings: s, progress: io.Discard, measure: hang}.report(t.Context())
+	if len(r.Measurements) != 1 || !strings.Contains(r.Measurements[0].Error, "noeviction") || r.status(err, false) != cli.ExitFailure {
+		t.Errorf("got %+v, %v; want a failure with its fix", r.Measurements, err)
+	}
+	wantNoMarkers(t, servers...)
+}
+
+func TestComparisonFailsIfClockIsAhead(t *testing.T) {
+	redisproc.RequireClock(t)
+	server := redisproc.StartForTest(t, redisproc.Options{SkewedClock: true})
+	if err := server.StepClock(time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	hang := func(context.Context, task) (figures, error) { return figures{}, nil }
-	all, err := contest{compareSettings: s, progress: countdownSpy(cancel), measure: hang}.run(ctx)
-	if len(all) != 1 || err != nil || ctx.Err() == nil {
-		t.Errorf("got %d measurements and error %v, want a countdown after the first", len(all), err)
+	s := parseSettings(t, "-modes uncontended -with quorumlock -nodes "+server.Addr())
+	if _, err := (contest{compareSettings: s}).checkNodes(t.Context()); err == nil || !strings.Contains(err.Error(), "ahead") {
+		t.Errorf("got error %v, want one that names the clock", err)
 	}
+	wantNoMarkers(t, server)
 }

@@ -1,6 +1,6 @@
-// Package pause measures how long Config.Strict, Config.BestEffort, redislock and redsync grant no
-// lock when something happens to their servers, and whether a key gets two holders. It has only
-// tests. This prints the figures in docs/performance.md, in about three minutes:
+// Package pause measures how long quorumlock, with and without Config.BestEffort, redislock and
+// redsync grant no lock when something happens to their servers, and whether a key gets two holders.
+// It has only tests. This prints the figures in docs/performance.md, in a few minutes:
 //
 //	go test ./cmd/redlock-bench/internal/pause -run '^$' -bench Pause -benchtime 1x
 //
@@ -19,5 +19,5 @@
 // peer's keys on the other masters would not be affected.
 //
 // Replicas are on the same machine and hardly lag, so the failovers rarely lose a lock.
-// With a replica that lags, every library but Strict can have two holders.
+// With a replica that lags, the peers and BestEffort can have two holders.
 package pause

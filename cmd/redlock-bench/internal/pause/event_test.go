@@ -37,7 +37,7 @@ type event struct {
 	// nil, the event is the first use of the servers.
 	fault func(ctx context.Context, t testing.TB, d *deployment)
 
-	refused bool // Strict must grant no lock
+	refused bool // the default mode must grant no lock
 }
 
 var (
@@ -61,8 +61,8 @@ type deployment struct {
 	cluster *redisproc.Cluster
 }
 
-func (d *deployment) strictConfig() redlock.Config {
-	return redlock.Config{Strict: true, TTL: d.ttl, MaxTTL: d.maxTTL}
+func (d *deployment) defaultConfig() redlock.Config {
+	return redlock.Config{TTL: d.ttl, MaxTTL: d.maxTTL}
 }
 
 func (d *deployment) bestEffortConfig() redlock.Config {
@@ -85,13 +85,13 @@ func (d *deployment) nodes(t testing.TB) []redlock.Node {
 	return []redlock.Node{redlock.FromClient(c)}
 }
 
-// provision waits until every node votes with Strict, so that no first quarantine adds to
+// provision waits until every node votes in the default mode, so that no first quarantine adds to
 // a fault.
 func (d *deployment) provision(ctx context.Context, t testing.TB) {
 	nodes := d.nodes(t)
-	poll.NoError(ctx, t, func() error { return redlock.Init(ctx, nodes, d.strictConfig()) })
+	poll.NoError(ctx, t, func() error { return redlock.InitUnused(ctx, nodes, d.defaultConfig()) })
 	poll.NoError(ctx, t, func() error {
-		r, err := redlock.Audit(ctx, nodes, d.strictConfig())
+		r, err := redlock.Audit(ctx, nodes, d.defaultConfig())
 		if err == nil && r.Voters < len(nodes) {
 			return fmt.Errorf("%d of %d nodes vote", r.Voters, len(nodes))
 		}
@@ -99,11 +99,11 @@ func (d *deployment) provision(ctx context.Context, t testing.TB) {
 	})
 }
 
-// checkRefused waits until Strict excludes the only node for a reason that does not pass.
+// checkRefused waits until the default mode excludes the only node for a reason that does not pass.
 func (d *deployment) checkRefused(ctx context.Context, t testing.TB) {
 	nodes := d.nodes(t)
 	poll.NoError(ctx, t, func() error {
-		r, err := redlock.Audit(ctx, nodes, d.strictConfig())
+		r, err := redlock.Audit(ctx, nodes, d.defaultConfig())
 		if err == nil && (r.Nodes[0].Facts == nil || r.Nodes[0].Votes || r.Nodes[0].QuarantinedS > 0) {
 			return fmt.Errorf("the node is not refused: %+v", r.Nodes[0])
 		}
@@ -120,7 +120,7 @@ func startCache(_ context.Context, t testing.TB, d *deployment) {
 }
 
 func startSentinels(ctx context.Context, t testing.TB, d *deployment) {
-	g, err := redisproc.StartSentinelGroup(ctx, redisproc.SentinelOptions{DownAfter: failureTimeout})
+	g, err := redisproc.StartSentinelGroup(ctx, redisproc.SentinelOptions{DownAfter: failureTimeout, Args: []string{"--min-replicas-to-write", "1"}})
 	must(t, err)
 	t.Cleanup(func() { g.Close() })
 	d.group = g

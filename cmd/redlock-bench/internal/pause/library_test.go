@@ -21,10 +21,10 @@ type library struct {
 }
 
 var (
-	strict     = library{"Strict", func(t testing.TB, d *deployment) client { return openQuorumlock(t, d, d.strictConfig()) }}
+	byDefault  = library{"default", func(t testing.TB, d *deployment) client { return openQuorumlock(t, d, d.defaultConfig()) }}
 	bestEffort = library{"BestEffort", func(t testing.TB, d *deployment) client { return openQuorumlock(t, d, d.bestEffortConfig()) }}
 	peers      = []library{{"redislock", openRedislock}, {"redsync", openRedsync}}
-	libraries  = append([]library{strict, bestEffort}, peers...)
+	libraries  = append([]library{byDefault, bestEffort}, peers...)
 )
 
 // A client acquires locks. Both functions return errHeld if key has another holder.

@@ -112,7 +112,7 @@ func (m *meter) awaitRival(ctx context.Context, t testing.TB, since time.Time) {
 }
 
 // measure lets e happen to new servers while all libs use them, and returns their results
-// by name. It fails the test if Strict has two holders.
+// by name. It fails the test if the default mode has two holders.
 func measure(t testing.TB, e event, with times, libs []library) map[string]result {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	var loops sync.WaitGroup
@@ -153,7 +153,7 @@ func measure(t testing.TB, e event, with times, libs []library) map[string]resul
 	sleep(ctx, with.settle) // a pause can begin late, when a client meets the new master
 	settled := time.Now()
 	for _, m := range meters {
-		if e.refused && m.name == strict.name {
+		if e.refused && m.name == byDefault.name {
 			d.checkRefused(ctx, t)
 			continue
 		}
@@ -169,10 +169,10 @@ func measure(t testing.TB, e event, with times, libs []library) map[string]resul
 	for _, m := range meters {
 		results[m.name] = m.result
 	}
-	if r := results[strict.name]; r.twoHolders {
-		t.Error("Strict gave a key two holders")
+	if r := results[byDefault.name]; r.twoHolders {
+		t.Error("the default mode gave a key two holders")
 	} else if e.refused && r.grants > 0 {
-		t.Errorf("Strict granted %d locks on a server that it must refuse", r.grants)
+		t.Errorf("the default mode granted %d locks on a server that it must refuse", r.grants)
 	}
 	return results
 }

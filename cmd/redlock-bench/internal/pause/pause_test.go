@@ -65,7 +65,6 @@ func TestLibrariesLockAgainAfterEachEvent(t *testing.T) {
 
 // The TTL is so long that no holder can expire or learn of its loss during the test.
 func TestMeterFindsTwoHoldersAfterFlush(t *testing.T) {
-	clitest.RequireStrict(t)
 	libs := append([]library{bestEffort}, peers...)
 	for name, r := range measure(t, flush, times{ttl: time.Hour, maxTTL: time.Hour}, libs) {
 		if !r.twoHolders {

@@ -147,11 +147,7 @@ func startDistantNodes(b *testing.B, n int, roundTrip time.Duration) (urls []str
 // it has opened its connections and loaded its scripts.
 func openWarm(b *testing.B, lock Library, urls []string, calls int) Locker {
 	// redsync derives its timeout from the TTL, and a burst of handshakes needs a long one.
-	l, err := lock.Open(Site{URLs: urls, Fresh: true, TTL: 30 * time.Second})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { l.Close(context.Background()) })
+	l := open(b, lock, Site{URLs: urls, TTL: 30 * time.Second})
 	lockNewKey(b, l)
 	var running sync.WaitGroup
 	for range calls {

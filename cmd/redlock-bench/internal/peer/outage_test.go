@@ -16,7 +16,6 @@ import (
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidislock"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -43,7 +42,7 @@ func TestOneServerOutage(t *testing.T) {
 		t.Skip("slow: waits for locks to expire")
 	}
 	redisproc.Require(t)
-	const strict = "quorumlock Strict"
+	const safe = "quorumlock"
 	libraries := []struct {
 		name string
 		open func(t *testing.T, addr string, ttl time.Duration) outageClient
@@ -54,7 +53,7 @@ func TestOneServerOutage(t *testing.T) {
 		signals, onDisconnect bool
 	}{
 		{"quorumlock BestEffort", quorumlockClient(redlock.Config{BestEffort: true}), "ErrHeld", "ErrNoQuorum refused", "ErrNoQuorum timeout", "granted", true, false},
-		{strict, quorumlockClient(redlock.Config{Strict: true}), "ErrHeld", "ErrNoQuorum refused", "ErrNoQuorum timeout", "ErrNoQuorum quarantined", true, false},
+		{safe, quorumlockClient(redlock.Config{}), "ErrHeld", "ErrNoQuorum refused", "ErrNoQuorum timeout", "ErrNoQuorum quarantined", true, false},
 		// redsync reports the cause only if it runs out of tries before the deadline.
 		{"redsync deadline", redsyncClient(0), "ErrFailed", "ErrFailed", "ErrFailed", "granted", false, false},
 		{"redsync WithTries", redsyncClient(2), "ErrTaken", "RedisError refused", "RedisError timeout", "granted", false, false},
@@ -70,16 +69,13 @@ func TestOneServerOutage(t *testing.T) {
 	for _, l := range libraries {
 		for fault, want := range map[string]string{"down": l.down, "hung": l.hung, "restarted": l.restarted} {
 			test := func(t *testing.T) {
-				if l.name == strict {
-					clitest.RequireStrict(t)
-				}
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				server := redisproc.StartForTest(t, redisproc.Options{})
 				defer server.Kill() // before the clients close, which a hung server would delay
-				if l.name == strict {
+				if l.name == safe {
 					nodes := []redlock.Node{redlock.FromClient(newGoRedis(t, server.Addr()))}
-					mustSucceed(t, redlock.Init(ctx, nodes, redlock.Config{MaxTTL: outageTTL}))
+					mustSucceed(t, redlock.InitUnused(ctx, nodes, redlock.Config{MaxTTL: outageTTL}))
 				}
 				// Use a short TTL only where the test must see the lock expire or be renewed.
 				ttl := time.Hour
@@ -113,7 +109,7 @@ func TestOneServerOutage(t *testing.T) {
 					t.Logf("holder's own renewal: %v", err)
 					return
 				}
-				if l.name == strict && fault == "restarted" {
+				if l.name == safe && fault == "restarted" {
 					_, _, err := second.hold(ctx)
 					mustSucceed(t, err)
 					if lost.Err() == nil {

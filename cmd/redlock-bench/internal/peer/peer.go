@@ -39,7 +39,6 @@ type Site struct {
 	Prefix string        // prepended to every key
 	Lead   time.Duration // how early a node may expire a key; added to quorumlock's drift allowance
 	TTL    time.Duration // lock TTL; if zero, as in Library.Setup. Raises quorumlock's MaxTTL if necessary
-	Fresh  bool          // sets Config.DurableNodes, so that new and restarted nodes vote at once
 	Trace  Trace         `json:"-"` // hooks for renewed and lost leases; used only if Library.Renews
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
@@ -49,6 +48,8 @@ type Site struct {
 
 	NodeTimeout       time.Duration // quorumlock's limit on the wait for replies; if zero, as in Library.Setup
 	AllowUnidentified bool          // lets quorumlock use nodes that report no server ID, as when INFO is denied
+	Durable           bool          // sets quorumlock's Config.DurableNodes
+	BestEffort        bool          // sets quorumlock's Config.BestEffort
 }
 
 // A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be called concurrently.
@@ -92,12 +93,19 @@ type RenewableLease interface {
 }
 
 // Open returns a client for the nodes of s, or for only the first node if
-// l.Single is true. The caller must close the client.
+// l.Single is true. The caller must close the client. Unless s.BestEffort is set, quorumlock
+// quarantines the nodes that have no marker key under s.Prefix.
 func (l Library) Open(s Site) (Locker, error) {
-	if l.Single {
-		s.URLs = s.URLs[:1]
-	}
+	s.URLs = l.Uses(s.URLs)
 	return l.open(s)
+}
+
+// Uses returns those of urls on which l locks.
+func (l Library) Uses(urls []string) []string {
+	if l.Single {
+		return urls[:1]
+	}
+	return urls
 }
 
 // Version returns the version of a module that this program depends on. It returns "(devel)" for a

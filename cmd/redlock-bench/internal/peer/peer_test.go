@@ -11,6 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // Each library must store the key on the expected nodes, exclude a second
@@ -19,7 +21,7 @@ func TestEveryLockLocks(t *testing.T) {
 	redisproc.Require(t)
 	for _, l := range All {
 		t.Run(l.Name, func(t *testing.T) {
-			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true, NodeTimeout: quorumlockTTL / 4}
+			site := Site{URLs: startNodes(t, 3), Prefix: "test:", NodeTimeout: quorumlockTTL / 4}
 			mine, theirs := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -76,7 +78,7 @@ func TestSetupMatchesStoredKeys(t *testing.T) {
 			ttl, _ := time.ParseDuration(match[1])
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
-			locker := open(t, l, Site{URLs: urls, Prefix: name + ":", Fresh: true})
+			locker := open(t, l, Site{URLs: urls, Prefix: name + ":"})
 			began := time.Now()
 			_, err := locker.Acquire(ctx, "k")
 			if hung(t, ctx, l) {
@@ -86,6 +88,7 @@ func TestSetupMatchesStoredKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			keys, err := node.Keys(t.Context(), name+":*").Result()
+			keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, keyname.Marker) })
 			if err != nil || len(keys) < majority || len(keys) > 2*majority-1 {
 				t.Fatalf("got keys %q and error %v, want a majority of %d keys", keys, err, 2*majority-1)
 			}
@@ -147,8 +150,18 @@ func startNodes(t *testing.T, n int) (urls []string) {
 	return urls
 }
 
-func open(t *testing.T, l Library, s Site) Locker {
+// open opens l on s, whose nodes then vote at once.
+func open(t testing.TB, l Library, s Site) Locker {
 	t.Helper()
+	if l.IsQuorumlock() {
+		nodes, err := redlock.ParseNodes(l.Uses(s.URLs)...)
+		if err == nil {
+			err = redlock.InitUnused(t.Context(), nodes, s.QuorumConfig())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	locker, err := l.Open(s)
 	if err != nil {
 		t.Fatal(err)

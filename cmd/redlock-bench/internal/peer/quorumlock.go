@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -20,22 +21,28 @@ const (
 	quorumlockNodeTimeout = 500 * time.Millisecond
 )
 
+// quarantinePromise is the guarantee that Config.BestEffort gives up.
+const quarantinePromise = "quarantine after a restart, flush, failover or clock jump"
+
 var quorumlockLibrary = Library{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumlockTTL, quorumlockNodeTimeout),
+	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. Any marker keys are written in advance.", quorumlockTTL, quorumlockNodeTimeout),
 	Does: []string{
 		"a quorum of nodes",
 		"no delay from a dead or hung minority",
 		"FIFO order within a client",
 		"context canceled before the lease expires",
-		"quarantine of restarted nodes",
+		quarantinePromise,
 	},
 	DoesNot: []string{"FIFO order across clients"},
 	open:    func(s Site) (Locker, error) { return Dialer(s.Certificates)(s.URLs, s.QuorumConfig()) },
 }
 
+// FencedName is the name of quorumlock with Config.Fenced.
+const FencedName = "quorumlock-fenced"
+
 var fencedLibrary = Library{
-	Name: "quorumlock-fenced", Title: "quorumlock, fenced", Module: quorumlockLibrary.Module, Renews: true,
+	Name: FencedName, Title: "quorumlock, fenced", Module: quorumlockLibrary.Module, Renews: true,
 	Setup:    "quorumlock's settings, plus Fenced",
 	Commands: []string{"exists", "time"},
 	Does:     append([]string{"fencing tokens that increase with each lease"}, quorumlockLibrary.Does...),
@@ -68,13 +75,23 @@ const SingleName = "quorumlock-single"
 var singleNodeLibrary = Library{
 	Name: SingleName, Title: "quorumlock, one node", Module: quorumlockLibrary.Module, Renews: true, Single: true,
 	Setup:   "quorumlock's settings, on one node",
-	Does:    []string{"FIFO order within a client", "context canceled before the lease expires", "quarantine of a restarted node"},
+	Does:    []string{"FIFO order within a client", "context canceled before the lease expires", quarantinePromise},
 	DoesNot: append([]string{"locks while its node is down"}, quorumlockLibrary.DoesNot...),
 	open:    quorumlockLibrary.open,
 }
 
 // IsQuorumlock reports whether l is quorumlock, in any configuration, rather than another library.
 func (l Library) IsQuorumlock() bool { return l.Module == quorumlockLibrary.Module }
+
+// WithBestEffort returns l as it must be described if Site.BestEffort is set.
+func (l Library) WithBestEffort() Library {
+	if l.IsQuorumlock() {
+		l.Setup = "BestEffort; otherwise " + l.Setup
+		l.Does = slices.DeleteFunc(slices.Clone(l.Does), func(promise string) bool { return promise == quarantinePromise })
+		l.DoesNot = append([]string{quarantinePromise}, l.DoesNot...)
+	}
+	return l
+}
 
 // QuorumConfig returns the Config with which quorumlock runs on s, before a Library adds an option such as Fenced.
 func (s Site) QuorumConfig() redlock.Config {
@@ -83,11 +100,12 @@ func (s Site) QuorumConfig() redlock.Config {
 		MaxTTL:       max(s.TTL, quorumlockMaxTTL),
 		NodeTimeout:  cmp.Or(s.NodeTimeout, quorumlockNodeTimeout),
 		KeyPrefix:    s.Prefix,
-		DurableNodes: s.Fresh,
+		DurableNodes: s.Durable,
 		Drift:        Drift(s.Lead),
 		Trace:        s.Trace.toRedlockTrace(),
 
 		AllowUnidentified: s.AllowUnidentified,
+		BestEffort:        s.BestEffort,
 	}
 }
 

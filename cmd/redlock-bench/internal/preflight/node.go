@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
-	locknode "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A node holds what the check has learned about one node.
@@ -56,13 +55,9 @@ func (n node) isExcluded() bool {
 	return n.audit.Facts != nil && !n.audit.Votes && n.audit.QuarantinedS == 0
 }
 
-var errNoUptime = errors.New("does not report its uptime, so each measurement would start in quarantine: use the run command")
-
 // isAlwaysQuarantined reports whether every measurement of a comparison would find n in quarantine.
-// Each starts a new client, and a new client quarantines a node that hides its uptime.
-func (p Plan) isAlwaysQuarantined(n node) bool {
-	return p.Comparison && n.audit.QuarantineCause == locknode.CauseNewVoter
-}
+// Each has new markers and new clients, as the check has, so waiting would not help.
+func (p Plan) isAlwaysQuarantined(n node) bool { return p.Comparison && n.audit.QuarantinedS > 0 }
 
 // findObstacles returns the reasons why the benchmark cannot use n, which is one of all.
 func (p Plan) findObstacles(n node, all []node) (faults []error) {
@@ -79,10 +74,10 @@ func (p Plan) findObstacles(n node, all []node) (faults []error) {
 		faults = append(faults, p.suggestClusterURL(all[first]))
 	case errors.Is(n.state.Err, cluster.ErrUnidentified):
 		faults = append(faults, n.state.Err)
-	case p.isAlwaysQuarantined(n):
-		faults = append(faults, errNoUptime)
+	case p.isAlwaysQuarantined(n) && len(n.denied) == 0:
+		faults = append(faults, fmt.Errorf("%s; each measurement would start in that quarantine: remove its cause, or pass -best-effort", n.audit.WhyNot))
 	case n.exclusion != "":
-		faults = append(faults, p.reword(n.exclusion))
+		faults = append(faults, reword(n.exclusion))
 	case n.state.Err != nil && !slices.Contains(n.denied, "scan"):
 		faults = append(faults, n.state.Err)
 	}
@@ -90,7 +85,7 @@ func (p Plan) findObstacles(n node, all []node) (faults []error) {
 		faults = append(faults, fmt.Errorf("the user lacks permissions; %s", grantAdvice(n, rules)))
 	}
 	if len(faults) == 0 {
-		faults = append(faults, p.reword(n.audit.WhyNot))
+		faults = append(faults, reword(n.audit.WhyNot))
 	}
 	return faults
 }
@@ -102,7 +97,7 @@ func (p Plan) explainRejection(n node) error {
 	case redis.HasErrorPrefix(n.state.Err, "NOPERM"):
 		return fmt.Errorf("%w; other permissions could not be tested; to grant them all %s", n.state.Err, grantAdvice(n, p.allRules(n)))
 	case replied && n.exclusion != "":
-		return p.reword(n.exclusion)
+		return reword(n.exclusion)
 	}
 	return n.state.Err
 }
@@ -113,10 +108,13 @@ func (p Plan) findWarnings(n node) (faults []error) {
 		faults = append(faults, fmt.Errorf("some calls may fail, because the user lacks permissions; %s", grantAdvice(n, rules)))
 	}
 	if n.exclusion != "" {
-		faults = append(faults, p.reword("could not be audited, and may be quarantined: "+n.exclusion))
+		faults = append(faults, reword("could not be audited, and may be quarantined: "+n.exclusion))
+	}
+	if n.audit.QuarantinedS > 0 {
+		faults = append(faults, reword(n.audit.WhyNot))
 	}
 	for _, text := range n.risks {
-		faults = append(faults, p.reword(text))
+		faults = append(faults, reword(text))
 	}
 	return faults
 }

@@ -13,8 +13,7 @@ import (
 // auditOnce audits the nodes at urls. If quorumlock is not among the compared libraries, different
 // databases of one server count as separate nodes.
 func (p Plan) auditOnce(ctx context.Context, nodes []redlock.Node, urls []string) (*redlock.Report, error) {
-	onlyPeers := p.Comparison && p.Config.BestEffort
-	if !onlyPeers {
+	if !p.OnlyPeers {
 		return redlock.Audit(ctx, nodes, p.Config)
 	}
 	report, err := auditSeparately(ctx, nodes, p.Config)

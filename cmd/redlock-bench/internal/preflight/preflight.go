@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
-	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -26,10 +25,10 @@ type Plan struct {
 	Nodes  cli.NodeSet    // the nodes as the user chose them: their kind, URLs and certificates
 	Config redlock.Config // the configuration of the lockers under test
 
-	// Comparison is set for the compare command. Advice then points to the run command, because
-	// compare has no flags such as -strict. A permission that only some libraries need does not stop
-	// a comparison, because the others can still be measured.
+	// Comparison is set for the compare command, which cannot wait for a quarantine. A permission that
+	// only some libraries need does not stop a comparison, because the others can still be measured.
 	Comparison bool
+	OnlyPeers  bool // quorumlock is not among the compared libraries
 
 	// Commands lists further commands that the compared libraries send, in ACL notation.
 	Commands []string
@@ -47,8 +46,9 @@ type Result struct {
 	ReleaseFault error
 }
 
-// Check examines the nodes of c, and changes none of their data. If waiting would not give
-// a quorum, the error names each node's fault and its fix.
+// Check examines the nodes of c as they will be after [cluster.Cluster.Mark], and deletes the markers
+// that it writes for that. If waiting would not give a quorum, the error names each node's fault and
+// its fix.
 func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
 	found := c.Inspect(ctx, p.Config.KeyPrefix)
 	if ctx.Err() != nil {
@@ -57,8 +57,9 @@ func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
 	if err := cluster.CheckUsable(found); err != nil {
 		return Result{}, err
 	}
+	unmarked := c.Mark(ctx, p.Config, cluster.Unreachable(found))
 	report, err := p.audit(ctx, c, found)
-	if err != nil {
+	if err := errors.Join(append(c.DeleteMarkers(ctx, p.Config, unmarked), err)...); err != nil {
 		return Result{}, err
 	}
 	listed := cli.ListNodes(c.URLs)
@@ -75,17 +76,17 @@ func (p Plan) Check(ctx context.Context, c *cluster.Cluster) (Result, error) {
 	}
 	result, err := p.judge(nodes)
 	if err == nil && p.Nodes.Kind == cli.KindRemote {
-		result.Warnings = append(result.Warnings, p.findSetWarnings(report)...)
+		result.Warnings = append(result.Warnings, findSetWarnings(report)...)
 	}
 	return result, err
 }
 
 // findSetWarnings returns the audit's warnings about the set of nodes as a whole. A missing quorum
 // is not among them: the benchmark waits for it, or stops.
-func (p Plan) findSetWarnings(report *redlock.Report) (warnings []string) {
+func findSetWarnings(report *redlock.Report) (warnings []string) {
 	for _, f := range report.Findings {
 		if f.Node == "" && f.Severity == redlock.Warning {
-			warnings = append(warnings, p.reword(f.Text).Error())
+			warnings = append(warnings, reword(f.Text).Error())
 		}
 	}
 	return warnings
@@ -98,7 +99,7 @@ const auditTries = 3
 // audit audits the nodes of c, and tries again if it misses a node whose inspection in found succeeded.
 func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.NodeState) (*redlock.Report, error) {
 	for try := 1; ; try++ {
-		nodes, err := admin.ParseNodes(c.URLs, p.Nodes.Certificates)
+		nodes, err := c.LockNodes(cluster.Unreachable(found))
 		if err != nil {
 			return nil, err
 		}

@@ -2,11 +2,13 @@ package preflight
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
 	locknode "github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -49,14 +51,17 @@ func TestJudgeExpectsReleaseToFailOnlyWithoutMajority(t *testing.T) {
 	}
 }
 
-func TestComparisonDoesNotWaitForNodeWithoutUptime(t *testing.T) {
+func TestComparisonDoesNotWaitForQuarantine(t *testing.T) {
 	n := quarantined(32)
-	n.audit.QuarantineCause = locknode.CauseNewVoter
-	if _, err := (Plan{}).judge([]node{n}); err != nil {
-		t.Errorf("run: %v", err)
+	n.audit.WhyNot = "was 15s ahead"
+	remote := cli.NodeSet{Kind: cli.KindRemote}
+	r, err := Plan{Nodes: remote}.judge([]node{n})
+	if err != nil || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], n.audit.WhyNot) {
+		t.Errorf("run: got %+v, %v; want a warning with the cause", r, err)
 	}
-	if _, err := (Plan{Comparison: true}).judge([]node{n}); !errors.Is(err, errNoUptime) {
-		t.Errorf("compare: got error %v", err)
+	_, err = Plan{Nodes: remote, Comparison: true}.judge([]node{n})
+	if err == nil || !strings.Contains(err.Error(), n.audit.WhyNot) || !strings.Contains(err.Error(), "pass -best-effort") {
+		t.Errorf("compare: got error %v, want the cause and a fix", err)
 	}
 }
 

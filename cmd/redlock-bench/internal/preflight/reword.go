@@ -23,26 +23,14 @@ var flagEdits = []string{
 	"unset Strict", "omit -strict",
 }
 
-// compareEdits are applied after flagEdits for compare, which lacks -strict and -best-effort.
-var compareEdits = []string{
-	"pass -best-effort", "use run -best-effort",
-	"set -strict on all clients", "use run -strict",
-	"-strict", "run -strict",
-}
-
 // overlapAdvice matches the audit's advice on how long two masters may overlap in a failover, which
-// overlapFix replaces. The advice depends on Config.MaxTTL. With -strict, the benchmark sets that
-// to the TTL, which tolerates no overlap whatever the servers' settings.
+// overlapFix replaces. The advice depends on Config.MaxTTL, for which the benchmark has no flag.
 var overlapAdvice = regexp.MustCompile(`(raise Config\.MaxTTL to|make sure that the setting is at most) .*`)
 
-const overlapFix = "this run uses a short quarantine, so avoid a failover during it; " +
-	"to check your clients' settings, run doctor -strict"
+const overlapFix = "avoid a failover during this run; to check your clients' settings, run doctor"
 
 // reword returns a finding of the audit as an error whose advice names this program's flags.
-func (p Plan) reword(finding string) error {
+func reword(finding string) error {
 	text := strings.NewReplacer(flagEdits...).Replace(finding)
-	if p.Comparison {
-		text = strings.NewReplacer(compareEdits...).Replace(text)
-	}
 	return errors.New(overlapAdvice.ReplaceAllLiteralString(text, overlapFix))
 }

@@ -26,7 +26,7 @@ func (n reportingNode) Connect(context.Context, time.Duration) (locknode.Conn, e
 
 func (n reportingNode) Peer() locknode.Peer {
 	f := n.facts
-	return locknode.Peer{RunID: f.RunID, ClusterNodes: f.ClusterNodes, Slot: f.Slot, Volatile: f.Persistence.AppendOnly == "no"}
+	return locknode.Peer{RunID: f.RunID, Version: f.RedisVersion, ClusterNodes: f.ClusterNodes, Slot: f.Slot, Volatile: f.Persistence.AppendOnly == "no"}
 }
 
 func (n reportingNode) Facts(context.Context, string, clock.Clock) (*locknode.Facts, error) {
@@ -45,6 +45,7 @@ func auditFaultyServers(t *testing.T) string {
 		{RunID: "a", Cluster: true, ClusterNodes: 6},
 		{RunID: "a", Cluster: true, ClusterNodes: 1, ClusterShards: 1, Slot: 1},
 		{RunID: "a", RoundTripMS: 900},
+		{RunID: "a", RedisVersion: "6.0.16"},
 		{RunID: "a", Server: "dragonfly"},
 		{RunID: "a", Persistence: locknode.Persistence{AppendOnly: "no"}},
 		{RunID: "a", RefusedScripts: map[string]string{"acquire": "ERR no TIME"}},
@@ -67,21 +68,18 @@ func auditFaultyServers(t *testing.T) string {
 
 func TestEveryEditChangesTheAuditsText(t *testing.T) {
 	text := auditFaultyServers(t)
-	for _, edits := range [][]string{flagEdits, compareEdits} {
-		edited := strings.NewReplacer(edits...).Replace(text)
-		for i := 0; i < len(edits); i += 2 {
-			others := slices.Concat(edits[:i], edits[i+2:])
-			if strings.NewReplacer(others...).Replace(text) == edited {
-				t.Errorf("no finding says %q", edits[i])
-			}
+	edited := strings.NewReplacer(flagEdits...).Replace(text)
+	for i := 0; i < len(flagEdits); i += 2 {
+		others := slices.Concat(flagEdits[:i], flagEdits[i+2:])
+		if strings.NewReplacer(others...).Replace(text) == edited {
+			t.Errorf("no finding says %q", flagEdits[i])
 		}
-		text = edited
 	}
 }
 
 func TestRewordRemovesAdviceThatNoFlagCanFollow(t *testing.T) {
 	found := auditFaultyServers(t)
-	reworded := Plan{}.reword(found).Error()
+	reworded := reword(found).Error()
 	for _, advice := range []string{"Config.MaxTTL", "at most 0s", "set Config.", "FromShards", "FromClient", "unset "} {
 		if !strings.Contains(found, advice) || strings.Contains(reworded, advice) {
 			t.Errorf("want %q only before rewording, which gives:\n%s", advice, reworded)

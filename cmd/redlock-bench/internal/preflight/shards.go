@@ -22,13 +22,10 @@ func (n node) isOneOfSeveralShards() bool {
 func (p Plan) suggestClusterURL(member node) error {
 	const cause = "is a member of a Cluster, and serves only some of its keys"
 	nodes := "-nodes '" + clusterURL(member.URL) + "'"
-	switch {
-	case p.Comparison:
-		return fmt.Errorf("%s; compare does not support a Cluster, so use:\n  run -strict %s", cause, nodes)
-	case p.Config.Strict || p.Config.BestEffort:
-		return fmt.Errorf("%s; use:\n  %s", cause, nodes)
+	if p.Comparison {
+		return fmt.Errorf("%s; compare does not support a Cluster, so use:\n  run %s", cause, nodes)
 	}
-	return fmt.Errorf("%s; use:\n  -strict %s", cause, nodes)
+	return fmt.Errorf("%s; use:\n  %s", cause, nodes)
 }
 
 // clusterURL returns the URL of the Cluster that the server at serverURL belongs to. It has

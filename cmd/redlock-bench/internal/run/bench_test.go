@@ -16,7 +16,7 @@ import (
 
 // BenchmarkCycle measures an uncontended acquire and release on five nodes,
 // with one goroutine and with 64 per CPU, by default, with fencing tokens, with
-// Config.Fair and, on real servers, with Config.Strict.
+// Config.Fair and with Config.BestEffort.
 // Embedded servers run in this process, so their allocations are included.
 func BenchmarkCycle(b *testing.B) {
 	for _, kind := range []string{cli.KindEmbedded, cli.KindSpawn} {
@@ -24,11 +24,8 @@ func BenchmarkCycle(b *testing.B) {
 			if kind == cli.KindSpawn {
 				redisproc.Require(b)
 			}
-			for _, name := range []string{"", " fenced", " strict", " fair"} {
-				s := settings{ttl: 10 * time.Second, fenced: name == " fenced", strict: name == " strict", fair: name == " fair"}
-				if s.strict && kind == cli.KindEmbedded {
-					continue
-				}
+			for _, name := range []string{"", " fenced", " best-effort", " fair"} {
+				s := settings{ttl: 10 * time.Second, fenced: name == " fenced", bestEffort: name == " best-effort", fair: name == " fair"}
 				b.Run("sequential"+name, func(b *testing.B) {
 					l := lockerOn(b, kind, s)
 					keys := load.NumberedKeys("own:0:", load.KeysPerWorker)
@@ -73,11 +70,7 @@ func lockerOn(b *testing.B, kind string, s settings) *redlock.Locker {
 	}
 	cfg := s.lockerConfig(c, "bench:")
 	cfg.NodeTimeout = cfg.TTL / 4 // avoid timeouts on a busy machine
-	if s.strict {
-		if err := s.initNodes(b.Context(), &testbed{Cluster: c}, cfg); err != nil {
-			b.Fatal(err)
-		}
-	}
+	c.Mark(b.Context(), cfg, nil)
 	l, err := redlock.Dial(c.URLs, cfg)
 	if err != nil {
 		b.Fatal(err)

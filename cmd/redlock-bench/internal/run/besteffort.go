@@ -22,7 +22,7 @@ func (s settings) suggestBestEffort(err error) error {
 // bestEffortAdvice explains the result of a session with -best-effort. It returns "" if no
 // fault deleted keys and no key had two holders.
 func (r report) bestEffortAdvice() string {
-	const remedy = "if a second holder would do harm, use -strict (Config.Strict) instead, which pauses locking until lost locks have expired"
+	const remedy = "if a second holder would do harm, omit -best-effort, so that locking pauses until lost locks have expired"
 	lostKeys := slices.ContainsFunc(r.Faults, func(a reportAct) bool {
 		f := nodes.Fault(a.Kind)
 		return a.Error == "" && (f == nodes.Flush || f.Restarts() && r.Settings.Nodes != cli.KindCompose) // containers persist every write

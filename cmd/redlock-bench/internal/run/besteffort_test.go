@@ -31,7 +31,6 @@ func TestBestEffortDrillPlansNoQuarantine(t *testing.T) {
 	}
 }
 
-// Other runs declare the nodes that they start durable, which BestEffort rejects.
 func TestBestEffortRunIsReported(t *testing.T) {
 	s, text := testSession(t, "embedded:3", "-best-effort")
 	r, err := s.run(t.Context())

@@ -92,7 +92,8 @@ func (s *settings) buildPlan() (err error) {
 	if !s.lengthGiven {
 		// Leave time to observe recovery from the last fault.
 		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
-		if restarts && s.quarantine() > 0 || s.strict && s.flushes() {
+		losesData := (restarts && !s.durable) || s.flushes()
+		if losesData && !s.bestEffort {
 			s.length += s.quarantinePeriod() - s.ttl
 		}
 	}
@@ -165,7 +166,7 @@ func newDrill(s settings, text io.Writer) session {
 const (
 	// keptTTLs is how long a renewed lease is held, as a multiple of the TTL.
 	keptTTLs = 3
-	// warmUpTimeout limits the wait for the first locks after the initial quarantine.
+	// warmUpTimeout limits the wait for the first locks, after any quarantine.
 	warmUpTimeout = 20 * time.Second
 )
 

@@ -196,7 +196,7 @@ func TestDrillReportsSlowHeal(t *testing.T) {
 		}
 
 		found := make([]cluster.NodeState, 5)
-		r := d.report(found, false)
+		r := d.report(found)
 		err := r.addFaults(tl.acts, journal.New(nil), d.settings, test.end*time.Second)
 		r.judge(history.Verdict{}, found, nil)
 		render(text, "foot", r)
@@ -248,7 +248,7 @@ func TestDrillWaitsForSlowHeal(t *testing.T) {
 			on := testbed{Cluster: slow, lockers: []peer.Locker{&peertest.FakeLocker{}}, quarantines: new(quarantineFeed)}
 			rec := newRecording(text)
 			defer rec.close()
-			r := d.report(make([]cluster.NodeState, 1), false)
+			r := d.report(make([]cluster.NodeState, 1))
 			if err := d.runDrill(t.Context(), on, rec, &r, text); err != nil || r.Faults[1].Error != "" {
 				t.Fatalf("%s: error %v:\n%s", test.args, err, text)
 			}
@@ -304,7 +304,7 @@ func TestDrillWithOneWorkerRunsItsSchedule(t *testing.T) {
 	}
 }
 
-// New and wiped nodes grant no locks until their quarantine ends.
+// Wiped nodes grant no locks until their quarantine ends.
 func TestWipedMajorityIsInQuarantine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -393,25 +393,33 @@ func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	}
 }
 
-// Setting DurableNodes for nodes that lose data skips the quarantine, so a lock
-// can be granted twice.
-func TestIncorrectDurableNodesFailsTheDrill(t *testing.T) {
+// The drill expects a quarantine, which these lockers skip.
+func TestSkippedQuarantineFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
-	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "25s", "-d", "1h", "-fault", "wipe:majority@50ms")
-	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
-		cfg.DurableNodes = true
-		return peer.Dial(urls, cfg)
+	for _, fault := range []string{"wipe", "flush"} {
+		d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "25s", "-d", "1h", "-fault", fault+":majority@50ms")
+		d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
+			cfg.BestEffort = true
+			return peer.Dial(urls, cfg)
+		}
+		r, err := d.run(stopAfter(t, &d, text, "the canary key is gone"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Check.Clean || r.status(nil, true) != cli.ExitFailure || !strings.Contains(text.String(), "FAULT: granted without a quorum: holder ") {
+			t.Errorf("%s: check %+v\n%s", fault, r.Check, text)
+		}
 	}
-	ctx := stopAfter(t, &d, text, "the canary key is gone")
-	d.start = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
-		return cluster.Start(ctx, set, true) // the nodes report persistence, but the wipe deletes their files
-	}
-	r, err := d.run(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r.Check.Clean || r.status(nil, true) != cli.ExitFailure || !strings.Contains(text.String(), "FAULT: granted without a quorum: holder ") {
-		t.Errorf("check %+v\n%s", r.Check, text)
+}
+
+// A quarantine would outlast the test.
+func TestDurableDrillLocksAtOnceAndRightAfterRestart(t *testing.T) {
+	redisproc.Require(t)
+	d, text := testDrill(t, "-durable", "-fenced", "-nodes", "spawn:1", "-c", "1", "-d", "1h", "-ttl", "4m", "-fault", "restart:all@100ms")
+	r, err := d.run(stopAfter(t, &d, text, "new run_id"))
+	wantCleanDrill(t, r, err, text.String())
+	if len(r.Quarantines) > 0 || r.Settings.QuarantineS != 0 || strings.Contains(text.String(), "waiting") {
+		t.Errorf("want no quarantine:\n%s", text)
 	}
 }
 
@@ -424,7 +432,6 @@ func TestDrillQuarantineMatchesLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.Durable = false
 	for _, args := range []string{"-ttl 2s", "-ttl 2s -fenced", "-ttl 9.95s", "-ttl 9.85s -fenced"} {
 		d, _ := testDrill(t, strings.Fields(args)...)
 		cfg := d.lockerConfig(c, "")

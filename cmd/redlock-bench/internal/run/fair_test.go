@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -43,8 +44,8 @@ func TestFairDrillSurvivesKilledMinority(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clitest.RequireStrict(t)
-	d, text := testDrill(t, "-fair", "-fenced", "-strict", "-durable", "-nodes", "spawn:3", "-d", "1h", "-fault", "kill:minority@200ms")
+	redisproc.Require(t)
+	d, text := testDrill(t, "-fair", "-fenced", "-durable", "-nodes", "spawn:3", "-d", "1h", "-fault", "kill:minority@200ms")
 	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		if !cfg.Fair {
 			t.Error("Config.Fair is not set")

@@ -26,7 +26,7 @@ type settings struct {
 	rate    int             // cycles per second on distinct keys; 0 means unlimited
 	seed    uint64          // for choosing keys and the nodes to fault
 	fenced  bool            // sets Config.Fenced: leases carry fencing tokens
-	strict  bool            // sets Config.Strict: a flush or failover also quarantines a node
+	strict  bool            // sets Config.Strict: nodes must not be old, and all need a marker
 	fair    bool            // sets Config.Fair: waiting lockers queue instead of polling
 	durable bool            // -durable: nodes keep every key across a restart, which then needs no quarantine
 	json    string          // where to write the JSON report: a file name, "-" for stdout, "" for none

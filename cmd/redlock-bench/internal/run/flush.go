@@ -28,16 +28,3 @@ func checkFlushable(ctx context.Context, c *cluster.Cluster) error {
 	}
 	return nil
 }
-
-// flushAdvice explains the result of a drill that flushed nodes without -strict. Otherwise it returns "".
-func (r report) flushAdvice() string {
-	switch flushed := slices.ContainsFunc(r.Faults, func(a reportAct) bool { return a.Kind == string(nodes.Flush) && a.Error == "" }); {
-	case !flushed || r.Settings.Strict:
-		return ""
-	case r.Check.Overlaps+r.Check.FenceFaults+r.Check.StoreFaults > 0:
-		return "a flush deletes locks that are still held, and by default clients do not notice: " +
-			"-strict (Config.Strict) prevents this by quarantining flushed nodes"
-	}
-	return "the flush caused no violation this time, but it can give a key two holders, as a longer -hold is likely to show: " +
-		"-strict (Config.Strict) prevents this by quarantining flushed nodes"
-}

@@ -70,7 +70,7 @@ const acquireTarget = 300 * time.Millisecond
 func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settings, end time.Duration) error {
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
-	if s.strict && s.flushes() {
+	if s.flushes() && !s.bestEffort {
 		need = s.quarantinePeriod() // even for durable nodes
 		out.Absences = append(out.Absences, nodes.FlushAbsences(acts, need, s.ttl)...)
 	}

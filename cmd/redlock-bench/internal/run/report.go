@@ -50,9 +50,9 @@ type reportSettings struct {
 	HoldMS        float64   `json:"hold_ms"`                   // hold time in "contended"; in a drill also "distinct"
 	Seed          uint64    `json:"seed"`                      // random seed for choosing keys and the nodes to fault
 	Fenced        bool      `json:"fenced"`                    // -fenced: leases carry fencing tokens
-	Strict        bool      `json:"strict"`                    // -strict: a flush or failover also quarantines a node
+	Strict        bool      `json:"strict"`                    // -strict: sets Config.Strict
 	Fair          bool      `json:"fair"`                      // -fair: waiting lockers queue instead of polling
-	Durable       bool      `json:"durable"`                   // nodes are assumed not to lose data
+	Durable       bool      `json:"durable"`                   // -durable: nodes keep every key across a restart
 	Proxied       bool      `json:"proxied"`                   // connections go through in-process proxies
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`          // round-trip delays added to the nodes in rotation
 	Rate          int       `json:"rate,omitempty"`            // cycles scheduled per second, with -rate
@@ -127,7 +127,7 @@ type reportCheck struct {
 	NotAsked    []string `json:"not_asked,omitempty"`    // nodes that could not be scanned, with the error
 	Faults      []string `json:"faults,omitempty"`       // descriptions of violations; a long list is truncated
 	Close       string   `json:"close,omitempty"`        // error from closing the lockers
-	MarkersLeft []string `json:"markers_left,omitempty"` // errors from deleting the marker keys of -strict
+	MarkersLeft []string `json:"markers_left,omitempty"` // errors from deleting the session's marker keys
 	Advice      string   `json:"advice,omitempty"`       // notes that explain the result, one per line
 
 	LeaksUntested bool `json:"leaks_untested,omitempty"` // a leaked lock could have vanished before the scan
@@ -145,10 +145,10 @@ func (r report) Total() reportCheck {
 }
 
 // report returns a new report with the heading, settings and nodes filled in.
-func (s settings) report(found []cluster.NodeState, durable bool) report {
+func (s settings) report(found []cluster.NodeState) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
-		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
+		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: s.durable,
 		Strict: s.strict, Fair: s.fair, Proxied: s.proxied(), Rate: s.rate, AllowUnidentified: s.allowUnidentified,
 		BestEffort: s.bestEffort, LengthGiven: s.lengthGiven,
 	}}
@@ -235,8 +235,6 @@ func (r *report) judge(v history.Verdict, found []cluster.NodeState, closing err
 	r.Check = c
 	if r.Settings.BestEffort {
 		r.Check.Advice = r.bestEffortAdvice()
-	} else {
-		r.Check.Advice = r.flushAdvice()
 	}
 	r.Check.Advice = strings.TrimSpace(r.Check.Advice + "\n" + earlier)
 }

@@ -42,7 +42,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		{URL: "redis://127.0.0.1:7001", Server: "redis 7.0.15"},
 		{URL: "redis://user:xxxxx@10.0.0.2:7002/3", Server: "valkey 9.1.2"},
 		{URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")},
-	}, s.durable)
+	})
 	r.Started = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	r.Machine = output.Machine{CPUs: 2, CPU: "Some CPU", GOMAXPROCS: 2, OS: "linux", Arch: "amd64", Kernel: "6.1", Go: "go1.26"}
 	r.Software = output.Software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -54,7 +55,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	if err != nil {
 		return r, err
 	}
-	r = s.report(found, c.Durable)
+	r = s.report(found)
 	render(s.text, "head", struct {
 		report
 		Plan []nodes.Act
@@ -82,20 +83,15 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	closing := load.CloseAll(after, on.lockers)
 	completed := err == nil && ctx.Err() == nil && r.Stopped == ""
 	competes := s.competeFor > 0 && completed && !rec.holds.Empty()
+	found = on.inspectAndTidy(after) // scan before the competition, or a leaked lock could expire unseen
 	if competes {
-		found = on.inspectAndTidy(after) // scan before the competition, or a leaked lock could expire unseen
 		closing = errors.Join(closing, s.compete(ctx, on, found, &r))
 		r.Interrupted = ctx.Err() != nil
 	}
-	var markersLeft []error
-	if s.strict {
-		markersLeft = c.DeleteMarkers(after, prefix)
-	}
+	stayedDown := slices.DeleteFunc(on.unmarked, func(i int) bool { return found[i].Err == nil })
+	markersLeft := c.DeleteMarkers(ctx, s.lockerConfig(c, prefix), stayedDown)
 	if err != nil {
 		return r, errors.Join(err, closing, errors.Join(markersLeft...))
-	}
-	if !competes {
-		found = on.inspectAndTidy(after)
 	}
 	verdict, err := rec.judge()
 	if err != nil {

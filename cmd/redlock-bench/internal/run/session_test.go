@@ -188,7 +188,6 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 		client.Close()
 	}
 	s, text := testSession(t, strings.Join(urls, ","))
-	s.settings.durable = true
 	r, err := s.run(t.Context())
 	wantClean(t, r, err, text.String(), 80)
 	var object bytes.Buffer

@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/preflight"
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -21,6 +20,7 @@ type testbed struct {
 	*cluster.Cluster
 	prefix      string           // the session's key prefix
 	checked     preflight.Result // the result of checking the nodes before the load
+	unmarked    []int            // indexes of the nodes on which only a locker can have written a marker
 	lockers     []peer.Locker    // the lockers under test; with -busy, the last one holds the busy key
 	quarantines *quarantineFeed  // passes the lockers' reports of quarantined nodes to the timeline
 }
@@ -29,8 +29,6 @@ type testbed struct {
 // state of the nodes, or an error if the session cannot run on them.
 func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState, error) {
 	c := on.Cluster
-	assumedDurable := c.Durable && !s.isDrill() && !s.bestEffort
-	c.Durable = s.durable || assumedDurable
 	c.AllowUnidentified = s.allowUnidentified || s.bestEffort
 	if s.proxied() {
 		if err := c.AddProxies(s.rtt); err != nil {
@@ -38,8 +36,9 @@ func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState,
 		}
 	}
 	var err error
-	if on.checked, err = s.checkNodes(ctx, c, on.prefix); err != nil {
-		return nil, err
+	plan := preflight.Plan{Nodes: s.nodes, Config: s.lockerConfig(c, on.prefix)}
+	if on.checked, err = plan.Check(ctx, c); err != nil {
+		return nil, s.suggestBestEffort(err)
 	}
 	if s.flushes() {
 		if err := checkFlushable(ctx, c); err != nil {
@@ -49,21 +48,11 @@ func (s session) prepare(ctx context.Context, on *testbed) ([]cluster.NodeState,
 	return on.checked.Nodes, nil
 }
 
-// checkNodes checks that the lockers of the session can get a quorum on c.
-func (s settings) checkNodes(ctx context.Context, c *cluster.Cluster, prefix string) (preflight.Result, error) {
-	result, err := preflight.Plan{Nodes: s.nodes, Config: s.lockerConfig(c, prefix)}.Check(ctx, c)
-	return result, s.suggestBestEffort(err)
-}
-
-// connect adds the lockers to on, and waits for a quorum if necessary. The caller must close
-// the lockers, even if there is an error.
+// connect marks the nodes, adds the lockers to on, and waits for a quorum if necessary. The caller
+// must close the lockers and delete the markers, even if there is an error.
 func (s session) connect(ctx context.Context, on *testbed) (err error) {
 	cfg := s.lockerConfig(on.Cluster, on.prefix)
-	if s.strict && s.nodes.Kind != cli.KindRemote {
-		if err := s.initNodes(ctx, on, cfg); err != nil {
-			return err
-		}
-	}
+	on.unmarked = on.Mark(ctx, cfg, cluster.Unreachable(on.checked.Nodes))
 	on.checked.PrintWarnings(s.text)
 	if on.quarantines, err = newQuarantineFeed(on.URLs); err != nil {
 		return err
@@ -82,36 +71,18 @@ func (s session) connect(ctx context.Context, on *testbed) (err error) {
 	return on.checkRelease(ctx)
 }
 
-// initNodes writes the marker keys of -strict, so that the nodes vote at once, and checks them again.
-// That is safe even on Compose nodes, because no lock was ever held under the session's prefix.
-func (s settings) initNodes(ctx context.Context, on *testbed, cfg redlock.Config) error {
-	all, err := redlock.ParseNodes(on.URLs...)
-	if err != nil {
-		return err
-	}
-	if err := redlock.Init(ctx, all, cfg); err != nil {
-		return err
-	}
-	on.checked, err = s.checkNodes(ctx, on.Cluster, cfg.KeyPrefix)
-	return err
-}
-
 // errNoLoad marks the error of a session whose nodes passed the check, but failed before
 // the load. Such a session still has a report.
 var errNoLoad = errors.New("the load did not start")
 
 // awaitQuorum counts down the quarantine if no majority can vote, and then waits until every locker
-// has acquired a lock. A run without -strict that already has a quorum skips both.
+// has acquired a lock. A run that already has a quorum skips both.
 func (s session) awaitQuorum(ctx context.Context, on testbed) error {
-	if on.checked.HasQuorum && !s.isDrill() && !s.strict {
+	if on.checked.HasQuorum && !s.isDrill() {
 		return nil // a run's timeline shows any remaining failure
 	}
 	if !on.checked.HasQuorum {
-		why := "because they may have restarted and lost locks"
-		if s.strict {
-			why = "after they get the marker key of this run's prefix"
-		}
-		fmt.Fprintf(s.text, "\nwaiting for a quorum: nodes cannot vote for %v %s\n", on.checked.Quarantine, why)
+		fmt.Fprintf(s.text, "\nwaiting for a quorum: nodes cannot vote for %v\n", on.checked.Quarantine)
 		if err := preflight.CountDown(ctx, s.text, on.checked.Quarantine); err != nil {
 			return err
 		}
@@ -128,9 +99,8 @@ func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 
 // maxTTL returns the lockers' Config.MaxTTL, which determines the length of a quarantine.
 func (s settings) maxTTL() time.Duration {
-	awaitsMarkers := s.strict && s.nodes.Kind == cli.KindRemote
-	if s.isDrill() || awaitsMarkers {
-		return s.ttl // keeps the quarantine of restarted nodes and new markers short
+	if s.isDrill() {
+		return s.ttl // keeps the quarantine of restarted and flushed nodes short
 	}
 	return max(s.ttl, 30*time.Second)
 }
@@ -140,7 +110,7 @@ func (s settings) lockerConfig(c *cluster.Cluster, prefix string) redlock.Config
 	return redlock.Config{
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict, Fair: s.fair,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
-		DurableNodes: c.Durable,
+		DurableNodes: s.durable,
 		Drift:        peer.Drift(c.ClockLead),
 		KeyPrefix:    prefix,
 
