@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -45,8 +43,8 @@ func checkFindings(ctx context.Context, t *testing.T, cfg redlock.Config, n redl
 // testAudit expects an isolated master that is not paused to accept writes for 12 s
 // in g and for 15 s in c.
 func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
-	correct, tooLong, lax := patientConfig(), patientConfig(), patientConfig()
-	tooLong.TTL, lax.Strict = 20*time.Second, false
+	correct, tooLong, allowed := patientConfig(), patientConfig(), patientConfig()
+	tooLong.TTL, allowed.AllowUnidentified = 20*time.Second, true
 	warns := func(name string, cfg redlock.Config, n redlock.Node, words ...string) {
 		t.Run(name, func(t *testing.T) { checkFindings(ctx, t, cfg, n, redlock.Warning, words...) })
 	}
@@ -60,15 +58,11 @@ func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
 	}
 
 	master := g.master(ctx, t, nil)
-	failover := redis.NewFailoverClient(g.options())
-	defer failover.Close()
-	warns("replicas without Strict", lax, fromURL(t, master.Addr()), "has replicas", "Config.Strict")
-	warns("failover client without Strict", lax, redlock.Redis(failover.Options()), "fails over", "Config.Strict")
-
 	must(t, connect(t, master).ConfigSet(ctx, "min-replicas-to-write", "0").Err())
 	for way, n := range bothWays(t, g) {
-		warns("sentinel defaults "+way, correct, n, "min-replicas-to-write 1")
+		warns("sentinel defaults "+way, allowed, n, "min-replicas-to-write 1")
 	}
+	warns("plain address with defaults", correct, fromURL(t, master.Addr()), "min-replicas-to-write 1")
 }
 
 func TestAuditAcceptsClusterOfOneNode(t *testing.T) {
@@ -85,7 +79,9 @@ func TestAuditTellsAbsentReplicaFromEmptyMaster(t *testing.T) {
 	master, replica := c.Members()[0], c.Members()[2]
 	admin, id := connect(t, master), connect(t, replica).ClusterMyID(ctx).Val()
 	n := fromURL(t, "redis+cluster://"+master.Addr())
-	provision(ctx, t, patientConfig(), n)
+	cfg := patientConfig()
+	cfg.AllowUnidentified = true // without it, the only master is refused
+	provision(ctx, t, cfg, n)
 	must(t, replica.Kill())
 	poll.NoError(ctx, t, func() error {
 		if count := replicationInfo(ctx, admin, "connected_slaves"); count != "0" {
@@ -93,12 +89,12 @@ func TestAuditTellsAbsentReplicaFromEmptyMaster(t *testing.T) {
 		}
 		return nil
 	})
-	checkFindings(ctx, t, patientConfig(), n, redlock.Warning, "min-replicas-to-write 1")
+	checkFindings(ctx, t, cfg, n, redlock.Warning, "min-replicas-to-write 1")
 	must(t, admin.ClusterForget(ctx, id).Err())
-	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
+	checkFindings(ctx, t, cfg, n, redlock.Warning)
 	must(t, admin.Do(ctx, "acl", "setuser", "default", "-cluster", "+cluster|info", "+cluster|slots").Err())
-	checkFindings(ctx, t, patientConfig(), n, redlock.Warning)
-	checkFindings(ctx, t, patientConfig(), n, redlock.Note, "disconnected replica", "+cluster|nodes")
+	checkFindings(ctx, t, cfg, n, redlock.Warning)
+	checkFindings(ctx, t, cfg, n, redlock.Note, "disconnected replica", "+cluster|nodes")
 }
 
 func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
@@ -107,6 +103,7 @@ func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
 	c := startCluster(ctx, t, redisproc.ClusterOptions{Shards: 1, Replicas: 2, Partitionable: true, NodeTimeout: nodeTimeout})
 	old, next := c.Members()[0], c.Members()[1]
 	cfg, n := configCovering(nodeTimeout, 4*time.Second), fromURL(t, "redis+cluster://"+old.Addr())
+	cfg.AllowUnidentified = true // without it, the only master is refused
 	provision(ctx, t, cfg, n)
 	checkFindings(ctx, t, cfg, n, redlock.Warning, "two replicas", "min-replicas-to-write 1")
 
@@ -117,9 +114,8 @@ func TestAuditAdviceStopsOnlyMasterAfterTakeover(t *testing.T) {
 	must(t, err)
 	wantTwoHolders(t, first, second)
 
-	for _, s := range c.Members() {
-		must(t, connect(t, s).ConfigSet(ctx, "min-replicas-to-write", "1").Err())
-	}
+	setOnAll(ctx, t, c.Members(), "min-replicas-to-write", "1")
+	cfg.AllowUnidentified = false
 	admin := connect(t, old)
 	poll.NoError(ctx, t, func() error { return checkRejectsWrites(ctx, admin, "NOREPLICAS") })
 	n = fromURL(t, next.Addr())

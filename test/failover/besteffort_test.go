@@ -73,25 +73,25 @@ func (c cluster) upgrade(ctx context.Context, t *testing.T) {
 	}
 }
 
-// An upgrade stops Strict on three shards, but neither of the remedies that doctor names.
+// An upgrade stops the default on three shards, but neither of the remedies that doctor names.
 func TestClusterUpgrade(t *testing.T) {
 	ctx := scenario(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: never, Args: partialCoverage})
 	shards, client := c.url()+"&shards=3", c.newClient()
 	t.Cleanup(func() { client.Close() })
-	strict := func(keyPrefix string, nodes ...redlock.Node) *redlock.Locker {
+	marked := func(keyPrefix string, nodes ...redlock.Node) *redlock.Locker {
 		cfg := bestEffortConfig(keyPrefix)
-		cfg.BestEffort, cfg.Strict = false, true
+		cfg.BestEffort = false
 		must(t, redlock.InitUnused(ctx, nodes, cfg))
 		return newLocker(t, cfg, nodes...)
 	}
-	stopped := strict("strict:", parseNodes(t, shards)...)
+	stopped := marked("marked:", parseNodes(t, shards)...)
 	lockers := map[string]*redlock.Locker{
 		"shards from a client": newLocker(t, bestEffortConfig("lock:"), redlock.FromShards(client)...),
 		"shards from a URL":    newLocker(t, bestEffortConfig("lock:"), parseNodes(t, shards)...),
 		"slot from a client":   newLocker(t, bestEffortConfig(prefix), redlock.FromClient(client)),
 		"slot from a URL":      newLocker(t, bestEffortConfig(prefix), fromURL(t, c.url())),
-		"slot and two servers": strict("{strict}:", parseNodes(t, c.url(), startServer(ctx, t).Addr(), startServer(ctx, t).Addr())...),
+		"slot and two servers": marked("{marked}:", parseNodes(t, c.url(), startServer(ctx, t).Addr(), startServer(ctx, t).Addr())...),
 	}
 	lockOnce(ctx, t, stopped)
 	leases := map[string]*redlock.Lease{}
@@ -102,13 +102,13 @@ func TestClusterUpgrade(t *testing.T) {
 		lease.KeepAlive()
 		leases[name] = lease
 	}
-	doctor := func(status int, want, choice, keyPrefix string) {
+	doctor := func(status int, want, keyPrefix string, flags ...string) {
 		t.Helper()
-		commands.Check(t, status, want, "doctor", choice, "-prefix", keyPrefix, "-node-timeout", "2s", "-nodes", shards+"&dial_timeout=1m")
+		commands.Check(t, status, want, append([]string{"doctor", "-prefix", keyPrefix, "-node-timeout", "2s", "-nodes", shards + "&dial_timeout=1m"}, flags...)...)
 	}
-	doctor(cli.ExitOK, "verdict: fine, 3 of 3", "-best-effort", "lock:")
-	doctor(cli.ExitWarnings, `delete the key "strict:{ql1-bhvm}quorumlock:marker"`, "-best-effort", "strict:")
-	doctor(cli.ExitWarnings, "as in an upgrade that a provider or operator paces", "-strict", "strict:") // warns of the long cluster-node-timeout
+	doctor(cli.ExitOK, "verdict: fine, 3 of 3", "lock:", "-best-effort")
+	doctor(cli.ExitWarnings, `delete the key "marked:{ql1-bhvm}quorumlock:marker"`, "marked:", "-best-effort")
+	doctor(cli.ExitWarnings, "as in an upgrade that a provider or operator paces", "marked:") // warns of the long cluster-node-timeout
 
 	c.upgrade(ctx, t)
 	for name, l := range lockers {
@@ -121,7 +121,7 @@ func TestClusterUpgrade(t *testing.T) {
 		}
 	}
 	if err := stopped.TryDo(ctx, "k", doNothing); !errors.Is(err, redlock.ErrNoQuorum) {
-		t.Errorf("Strict on three shards: got %v, want ErrNoQuorum", err)
+		t.Errorf("the default on three shards: got %v, want ErrNoQuorum", err)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestAnyBracesWorkOnEveryDeployment(t *testing.T) {
 	run := func(name, keyPrefix string, start func(context.Context, *testing.T) []redlock.Node) {
 		t.Run(name, func(t *testing.T) {
 			ctx := scenario(t)
-			cfg := redlock.Config{Strict: true, Fenced: true, Fair: true, KeyPrefix: keyPrefix, TTL: 5 * time.Second, MaxTTL: 5 * time.Second, NodeTimeout: time.Second}
+			cfg := redlock.Config{Fenced: true, Fair: true, KeyPrefix: keyPrefix, TTL: 5 * time.Second, MaxTTL: 5 * time.Second, NodeTimeout: time.Second}
 			nodes := start(ctx, t)
 			provision(ctx, t, cfg, nodes...)
 			a, b := newLocker(t, cfg, nodes...), newLocker(t, cfg, nodes...)
@@ -45,7 +45,7 @@ func TestAnyBracesWorkOnEveryDeployment(t *testing.T) {
 		return startNode(ctx, t, redisproc.ClusterModeOptions(t), addSlots...)
 	})
 	run("Sentinel", "lock:", func(ctx context.Context, t *testing.T) []redlock.Node {
-		return parseNodes(t, startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never}).url())
+		return parseNodes(t, startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: anyLag}).url())
 	})
 	run("one slot", prefix, func(ctx context.Context, t *testing.T) []redlock.Node {
 		return parseNodes(t, startCluster(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: never}).url())

@@ -40,7 +40,7 @@ func universalClients(plain *redisproc.Server, g sentinelGroup, c cluster) map[s
 // counts goroutines.
 func TestHealthyDeployments(t *testing.T) {
 	skipIfShort(t)
-	requireStrict(t)
+	requireFailover(t)
 	ctx := testContext(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: 15 * time.Second})
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(10)})
@@ -189,7 +189,7 @@ func trust(caFile string) (env, options string) {
 func TestSentinelWithTLSAndCredentials(t *testing.T) {
 	ctx := scenario(t)
 	const serverPassword, sentinelPassword = "for-servers", "for-sentinels"
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{TLS: true, Password: serverPassword, SentinelPassword: sentinelPassword})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{TLS: true, Password: serverPassword, SentinelPassword: sentinelPassword, Args: anyLag})
 	var members, sentinels []*redis.Client
 	for _, s := range g.Members() {
 		members = append(members, connectWith(t, s, serverPassword, g.TLSConfig()))
@@ -216,7 +216,7 @@ func TestSentinelWithTLSAndCredentials(t *testing.T) {
 		addrs := g.SentinelAddrs()
 		return fmt.Sprintf("rediss+sentinel://%s%s/3?master_name=%s&addr=%s&addr=%s%s", sentinelLogin, addrs[0], g.MasterName(), addrs[1], addrs[2], masterLogin)
 	}
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	admin := fromClient(t, redis.NewFailoverClient(options(func(*redis.FailoverOptions) {})))
 	provision(ctx, t, cfg, admin)
 
@@ -275,7 +275,7 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 	address := func(name, password string, others ...string) string {
 		return fmt.Sprintf("rediss+cluster://%s@%s?%s", url.UserPassword(name, password), old.Addr(), url.Values{"addr": others}.Encode())
 	}
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	provision(ctx, t, cfg, asUser("locker", secret))
 
 	const unverified = "&skip_verify=true"
@@ -298,13 +298,14 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 	l.survive("kill", func() { must(t, old.Kill()) })
 }
 
-func TestPlainClientLocksWithoutStrict(t *testing.T) {
+func TestPlainClientStoresOnlyLockAndMarker(t *testing.T) {
 	redisproc.Require(t)
 	ctx := testContext(t)
 	client := connect(t, startServer(ctx, t))
-	_, err := newLocker(t, redlock.Config{DurableNodes: true}, redlock.FromClient(client)).Acquire(ctx, "k")
+	provision(ctx, t, redlock.Config{}, redlock.FromClient(client))
+	_, err := newLocker(t, redlock.Config{}, redlock.FromClient(client)).Acquire(ctx, "k")
 	must(t, err)
-	if keys := client.Keys(ctx, "*").Val(); !slices.Equal(keys, []string{"k"}) {
-		t.Errorf("got the keys %q, want only the lock", keys)
+	if keys := slices.Sorted(slices.Values(client.Keys(ctx, "*").Val())); !slices.Equal(keys, []string{"k", "quorumlock:marker"}) {
+		t.Errorf("got the keys %q, want only the lock and the marker", keys)
 	}
 }

@@ -13,7 +13,7 @@ func TestClusterMasterKilled(t *testing.T) {
 	ctx := scenario(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{})
 	old := c.master(ctx, t, nil)
-	l := startLoad(ctx, t, c, strictConfig())
+	l := startLoad(ctx, t, c, fencedConfig())
 	l.add("client with one address", fromClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{old.Addr()}})))
 	l.addProcess("process with one address", "redis+cluster://"+old.Addr())
 	l.addProcess("process", c.url())
@@ -28,14 +28,14 @@ func TestClusterMasterKilled(t *testing.T) {
 func TestClusterMasterHangs(t *testing.T) {
 	ctx := scenario(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{})
-	l := startLoad(ctx, t, c, strictConfig())
+	l := startLoad(ctx, t, c, fencedConfig())
 	l.survive("pause", func() { must(t, c.master(ctx, t, nil).Stop()) })
 }
 
 func TestClusterPartition(t *testing.T) {
 	ctx := scenario(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{Partitionable: true})
-	l := startLoad(ctx, t, c, strictConfig())
+	l := startLoad(ctx, t, c, fencedConfig())
 	old := c.master(ctx, t, nil)
 	overlap := watchWrites(ctx, t, c, old)
 	l.survive("partition", func() {
@@ -52,7 +52,7 @@ func TestClusterPartition(t *testing.T) {
 func TestClusterPlannedChanges(t *testing.T) {
 	ctx := scenario(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: never})
-	l := startLoad(ctx, t, c, strictConfig())
+	l := startLoad(ctx, t, c, fencedConfig())
 	old := c.master(ctx, t, nil)
 	// This client has cached the slot map, and sends no command that would correct it.
 	idle := []redlock.Node{fromClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), DialTimeout: testTimeout}))}

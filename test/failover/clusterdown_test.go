@@ -31,18 +31,18 @@ func countConnections(ctx context.Context, t *testing.T, servers ...*redis.Clien
 }
 
 // A clusterMode is a way to lock on a cluster.
-type clusterMode struct{ strict, sharded bool }
+type clusterMode struct{ bestEffort, sharded bool }
 
 var clusterModes = map[string]clusterMode{
-	"Strict in one slot":     {strict: true},
-	"Strict on shards":       {strict: true, sharded: true},
-	"BestEffort in one slot": {},
-	"BestEffort on shards":   {sharded: true},
+	"default in one slot":    {},
+	"default on shards":      {sharded: true},
+	"BestEffort in one slot": {bestEffort: true},
+	"BestEffort on shards":   {bestEffort: true, sharded: true},
 }
 
 // start returns a Locker whose nodes all vote, and the number of those nodes.
 func (m clusterMode) start(ctx context.Context, t *testing.T, c shardedCluster) (*redlock.Locker, int) {
-	cfg := redlock.Config{Strict: m.strict, BestEffort: !m.strict, KeyPrefix: prefix, TTL: 30 * time.Second, MaxTTL: time.Minute, NodeTimeout: 2500 * time.Millisecond}
+	cfg := redlock.Config{BestEffort: m.bestEffort, KeyPrefix: prefix, TTL: 30 * time.Second, MaxTTL: time.Minute, NodeTimeout: 2500 * time.Millisecond}
 	nodes := parseNodes(t, c.cluster.url())
 	if m.sharded {
 		cfg.KeyPrefix, nodes = shardPrefix, c.fromClient(t)
@@ -107,7 +107,7 @@ func TestWaitingCallRarelyConnectsWhileClusterIsDown(t *testing.T) {
 
 func TestBestEffortLeavesMasterThatIsCutOff(t *testing.T) {
 	for name, mode := range clusterModes {
-		if mode.strict {
+		if !mode.bestEffort {
 			continue // see TestClusterPartition and TestShardsLockThroughFaults
 		}
 		t.Run(name, func(t *testing.T) {

@@ -27,18 +27,18 @@ const (
 	never = 10 * time.Minute
 )
 
-// strictConfig returns settings with a quarantine of five seconds.
-func strictConfig() redlock.Config {
+// fencedConfig returns settings with a quarantine of five seconds.
+func fencedConfig() redlock.Config {
 	return redlock.Config{
-		Strict: true, Fenced: true, KeyPrefix: prefix,
+		Fenced: true, KeyPrefix: prefix,
 		TTL: time.Second, MaxTTL: 3 * time.Second, NodeTimeout: 250 * time.Millisecond,
 	}
 }
 
 // patientConfig returns settings that tolerate a busy machine. Its quarantine is
-// long, so the nodes should be new and provisioned.
+// long, so the nodes should be provisioned.
 func patientConfig() redlock.Config {
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	cfg.TTL, cfg.MaxTTL, cfg.NodeTimeout = 10*time.Second, 30*time.Second, 2500*time.Millisecond
 	return cfg
 }
@@ -68,6 +68,18 @@ func startSentinels(ctx context.Context, t testing.TB, o redisproc.SentinelOptio
 // accepts writes, unless it is paused.
 func minReplicas(maxLagSeconds int) []string {
 	return []string{"--min-replicas-to-write", "1", "--min-replicas-max-lag", fmt.Sprint(maxLagSeconds)}
+}
+
+// anyLag satisfies clients, which require min-replicas-to-write, but counts a silent
+// replica for longer than a test lasts.
+var anyLag = minReplicas(int(never.Seconds()))
+
+// setOnAll changes a setting on all servers.
+func setOnAll(ctx context.Context, t testing.TB, servers []*redisproc.Server, name, value string) {
+	t.Helper()
+	for _, s := range servers {
+		must(t, connect(t, s).ConfigSet(ctx, name, value).Err())
+	}
 }
 
 func sentinelURL(name string, addrs ...string) string {
@@ -184,10 +196,11 @@ func closeLocker(l *redlock.Locker) {
 	l.Close(ctx)
 }
 
-// provision calls Init, which spares new nodes their first quarantine.
+// provision spares unused nodes their first quarantine.
 func provision(ctx context.Context, t testing.TB, cfg redlock.Config, nodes ...redlock.Node) {
 	t.Helper()
-	poll.NoError(ctx, t, func() error { return redlock.Init(ctx, nodes, cfg) })
+	cfg.Fenced = false // saves InitUnused's delay
+	poll.NoError(ctx, t, func() error { return redlock.InitUnused(ctx, nodes, cfg) })
 }
 
 // lockOnce waits for a lock and releases it.

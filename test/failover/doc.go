@@ -1,4 +1,4 @@
-// Package failover tests Config.Strict on real Sentinel groups and Clusters, through
+// Package failover tests package redlock on real Sentinel groups and Clusters, through
 // redlock.FromClient, redlock.FromShards and URLs. Masters are killed, paused, partitioned
 // from their peers and replaced on purpose, while clients contend for locks.
 //
@@ -14,5 +14,5 @@
 // GivesTwoHolders show the limits that docs/safety.md lists.
 //
 // The tests mostly wait, so -parallel defaults to more than the number of CPUs.
-// Servers older than Redis 6.2.7 skip all tests but the one for their refusal.
+// Servers older than Redis 6.2.7 run only the tests of their refusal and of BestEffort.
 package failover

@@ -15,7 +15,7 @@ import (
 
 func TestNotificationsResumeAfterSentinelFailover(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Args: anyLag})
 	checkNotificationsResume(ctx, t, g, func(old *redisproc.Server) { must(t, old.Kill()) })
 }
 
@@ -33,7 +33,7 @@ func TestNotificationsResumeAfterClusterFailover(t *testing.T) {
 // checkNotificationsResume checks that a reader's release wakes a writer that does not
 // poll, before and after a failover.
 func checkNotificationsResume(ctx context.Context, t *testing.T, d deployment, failOver func(old *redisproc.Server)) {
-	cfg, nodes := strictConfig(), bothWays(t, d)
+	cfg, nodes := fencedConfig(), bothWays(t, d)
 	cfg.Fair, cfg.TTL = true, cfg.MaxTTL
 	provision(ctx, t, cfg, nodes["url"])
 	reader := newLocker(t, cfg, nodes["url"])

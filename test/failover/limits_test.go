@@ -18,8 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// The tests in this file show limits that docs/safety.md lists under "What Strict
-// misses". Their settings are safe in a plain partition: MaxTTL covers the TTL and the
+// The tests in this file show limits that docs/safety.md lists.
+// Their settings are safe in a plain partition: MaxTTL covers the TTL and the
 // time that a running master takes to notice that it is cut off.
 
 // A master counts cluster-node-timeout from its first unanswered ping, and sends none
@@ -179,14 +179,14 @@ func failOverAndBack(ctx context.Context, t *testing.T, beforeReturn func(old *r
 // configCovering returns settings that are safe if an old master accepts writes for at
 // most overlap after a promotion.
 func configCovering(overlap, ttl time.Duration) redlock.Config {
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	cfg.TTL, cfg.MaxTTL, cfg.NodeTimeout = ttl, overlap+ttl, time.Second
 	return cfg
 }
 
 // acquireOn waits out the quarantine of a newly promoted master, and returns a lease on
 // "k" that is kept alive. The holder knows no other address: if it reached the old
-// master, it would replace the marker that Init wrote there, and start a quarantine.
+// master, it would replace the marker that provision wrote there, and start a quarantine.
 func acquireOn(ctx context.Context, t *testing.T, cfg redlock.Config, master *redisproc.Server) *redlock.Lease {
 	t.Helper()
 	lease, err := newLocker(t, cfg, fromURL(t, master.Addr())).Acquire(ctx, "k")

@@ -98,7 +98,7 @@ var sentinelClients = map[string]func(*redis.FailoverOptions) redis.UniversalCli
 
 func TestLockingOutlastsDroppedSentinelConnections(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
 	provision(ctx, t, patientConfig(), fromURL(t, g.url()))
 	subtests(t, sentinelClients, func(t *testing.T, _ string, newClient func(*redis.FailoverOptions) redis.UniversalClient) {
 		for _, idle := range []int{0, 4} {
@@ -159,8 +159,8 @@ func TestBusySentinelMasterGetsOneHandshake(t *testing.T) {
 // The Locker has the settings of docs/jobs.md, and the client those of docs/production.md.
 func TestLeaderKeepsTermWhenConnectionsAreDropped(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never})
-	cfg := redlock.Config{Strict: true, KeyPrefix: prefix, TTL: 15 * time.Second, Notice: 5 * time.Second}
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
+	cfg := redlock.Config{KeyPrefix: prefix, TTL: 15 * time.Second, Notice: 5 * time.Second}
 	provision(ctx, t, cfg, fromURL(t, g.url()))
 	subtests(t, sentinelClients, func(t *testing.T, key string, newClient func(*redis.FailoverOptions) redis.UniversalClient) {
 		var f firewall
@@ -338,9 +338,12 @@ func TestSeedThatJoinsAnotherClusterIsNotPreferred(t *testing.T) {
 func TestCustomSlotMapDoesNotReturnToOldMaster(t *testing.T) {
 	ctx := scenario(t)
 	cfg := patientConfig()
-	servers := []*redisproc.Server{startServer(ctx, t), startServer(ctx, t)}
-	for _, s := range servers {
+	var servers []*redisproc.Server
+	for range 2 { // a master that a slot map can replace needs min-replicas-to-write, as with Sentinel
+		s := redisproc.StartForTest(t, redisproc.Options{Args: anyLag})
+		redisproc.StartForTest(t, redisproc.Options{}).Follow(s)
 		provision(ctx, t, cfg, fromURL(t, s.Addr()))
+		servers = append(servers, s.Server)
 	}
 	var master atomic.Pointer[redisproc.Server]
 	client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {

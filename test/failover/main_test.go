@@ -35,7 +35,7 @@ type discardLogger struct{}
 
 func (discardLogger) Printf(context.Context, string, ...any) {}
 
-// serverIsOutdated reports whether the server is too old for Config.Strict.
+// serverIsOutdated reports whether the server is too old to fail over safely.
 var serverIsOutdated = sync.OnceValues(func() (bool, error) {
 	program, err := redisproc.Find()
 	if err != nil {
@@ -51,14 +51,14 @@ var serverIsOutdated = sync.OnceValues(func() (bool, error) {
 	return slices.Compare(v, []int{6, 2, 7}) < 0, err
 })
 
-// requireStrict skips t unless there is a server that supports Config.Strict.
-func requireStrict(t testing.TB) {
+// requireFailover skips t unless there is a server that can fail over safely.
+func requireFailover(t testing.TB) {
 	t.Helper()
 	redisproc.Require(t)
 	outdated, err := serverIsOutdated()
 	must(t, err)
 	if outdated {
-		t.Skip("Config.Strict needs Redis 6.2.7 or later")
+		t.Skip("needs Redis 6.2.7 or later")
 	}
 }
 
@@ -73,7 +73,7 @@ func skipIfShort(t *testing.T) {
 func scenario(t *testing.T) context.Context {
 	t.Helper()
 	skipIfShort(t)
-	requireStrict(t)
+	requireFailover(t)
 	t.Parallel()
 	return testContext(t)
 }

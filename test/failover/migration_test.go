@@ -18,8 +18,8 @@ import (
 func TestMigrationToShardsWithStop(t *testing.T) {
 	ctx := scenario(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: never})
-	old := startLoad(ctx, t, c.cluster, strictConfig())
-	cfg := strictConfig()
+	old := startLoad(ctx, t, c.cluster, fencedConfig())
+	cfg := fencedConfig()
 	cfg.KeyPrefix = shardPrefix
 	provision(ctx, t, cfg, c.fromClient(t)...)
 	holds := old.holds()

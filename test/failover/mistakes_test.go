@@ -43,26 +43,16 @@ func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 			wantText(t, err, words...)
 		})
 	}
-	for name, n := range map[string]redlock.Node{
-		"failover client":         fromClient(t, redis.NewFailoverClient(failover)),
-		"failover cluster client": fromClient(t, redis.NewFailoverClusterClient(failover)),
-		"cluster client":          clusterClient,
-		"sentinel URL":            fromURL(t, sentinelURL("m", addrs...)),
-		"cluster URL":             clusterURL,
-	} {
-		check(name+" without Strict", redlock.Config{KeyPrefix: prefix}, n, "set Config.Strict")
-	}
 	for _, untagged := range []string{"", "locks:", "{}:", "{locks:"} {
-		cfg := redlock.Config{Strict: true, KeyPrefix: untagged}
+		cfg := redlock.Config{KeyPrefix: untagged}
 		check("cluster client with prefix "+untagged, cfg, clusterClient, "hash tag", "{locks}:")
 		check("cluster URL with prefix "+untagged, cfg, clusterURL, "hash tag", "{locks}:")
 	}
 	shardClient := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs})
 	defer shardClient.Close()
 	for way, n := range map[string]redlock.Node{"client": redlock.FromShards(shardClient)[0], "URL": fromURL(t, "redis://"+addrs[0]+"?shards=3")} {
-		check("shard "+way+" without Strict", redlock.Config{}, n, "set Config.Strict")
 		for _, braces := range []string{prefix, "{}:", "locks{"} {
-			check("shard "+way+" with prefix "+braces, redlock.Config{Strict: true, KeyPrefix: braces}, n, "remove the braces", "do not exclude")
+			check("shard "+way+" with prefix "+braces, redlock.Config{KeyPrefix: braces}, n, "remove the braces", "do not exclude")
 		}
 	}
 	for _, c := range []redis.UniversalClient{redis.NewFailoverClient(failover), redis.NewFailoverClusterClient(failover)} {
@@ -72,11 +62,11 @@ func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 	for _, c := range []redis.UniversalClient{nil, (*redis.ClusterClient)(nil)} {
 		check(fmt.Sprintf("shards of nil %T", c), shardConfig(), redlock.FromShards(c)[0], "is nil")
 	}
-	check("Ring", strictConfig(), fromClient(t, ring), "*redis.Ring", "one node for each")
-	check("other client", strictConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client", "client inside it", "KeyPrefix")
+	check("Ring", fencedConfig(), fromClient(t, ring), "*redis.Ring", "one node for each")
+	check("other client", fencedConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client", "client inside it", "KeyPrefix")
 	check("shards of other client", shardConfig(), redlock.FromShards(wrapper{})[0], "client inside it", "KeyPrefix")
 	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil)} {
-		check(fmt.Sprintf("nil %T", c), strictConfig(), redlock.FromClient(c), "is nil")
+		check(fmt.Sprintf("nil %T", c), fencedConfig(), redlock.FromClient(c), "is nil")
 	}
 }
 
@@ -93,6 +83,9 @@ func checkRefused(ctx context.Context, t *testing.T, cfg redlock.Config, n redlo
 		last = err
 		if !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Fatalf("got %v, want ErrNoQuorum", err)
+		}
+		if strings.Contains(err.Error(), "Strict") {
+			t.Fatalf("got %v, but Strict is not set", err)
 		}
 		for _, word := range words {
 			if !strings.Contains(err.Error(), word) {
@@ -131,8 +124,8 @@ func testMistakes(ctx context.Context, t *testing.T, plain *redisproc.Server, g 
 	}, func(t *testing.T, _ string, m mistake) {
 		checkFindings(ctx, t, patientConfig(), m.node, redlock.Problem, m.words...)
 	})
-	t.Run("member without Strict", func(t *testing.T) {
-		checkRefused(ctx, t, redlock.Config{}, member, "redis+cluster://", "Config.Strict")
+	t.Run("member without a hash tag", func(t *testing.T) {
+		checkRefused(ctx, t, redlock.Config{}, member, "redis+cluster://", "shards=3")
 	})
 }
 
@@ -151,8 +144,8 @@ func TestOutdatedServerIsRefused(t *testing.T) {
 	} {
 		for way, n := range bothWays(t, d) {
 			t.Run(name+" "+way, func(t *testing.T) {
-				checkRefused(ctx, t, strictConfig(), n, "6.2.7", "upgrade")
-				checkFindings(ctx, t, strictConfig(), n, redlock.Problem, "6.2.7", "upgrade")
+				checkRefused(ctx, t, fencedConfig(), n, "6.2.7", "upgrade")
+				checkFindings(ctx, t, fencedConfig(), n, redlock.Problem, "6.2.7", "upgrade")
 			})
 		}
 	}

@@ -32,7 +32,7 @@ type outageStarter func(ctx context.Context, t testing.TB, f fault) outageSetup
 // for which a key was not granted, and the number of renewed leases that were lost. The
 // faults of a deployment run at the same time, each on its own servers. Use -benchtime 1x.
 func BenchmarkOutage(b *testing.B) {
-	requireStrict(b)
+	requireFailover(b)
 	for _, d := range []struct {
 		name   string
 		faults []fault
@@ -138,7 +138,7 @@ type outageMeter struct {
 }
 
 func startOutageMeter(ctx context.Context, t testing.TB, s outageSetup) *outageMeter {
-	cfg := redlock.Config{Strict: true, Fenced: true, KeyPrefix: s.prefix}
+	cfg := redlock.Config{Fenced: true, KeyPrefix: s.prefix}
 	provision(ctx, t, cfg, s.ways[0]...)
 	m := &outageMeter{granted: map[string]*atomic.Int64{"shared": {}}}
 	var loops sync.WaitGroup
@@ -218,7 +218,7 @@ func TestGroupWithTwoServersLocksThroughFaults(t *testing.T) {
 		t.Run(name+" "+string(f), func(t *testing.T) {
 			ctx := scenario(t)
 			s := withTwoServers(start)(ctx, t, f)
-			cfg := strictConfig()
+			cfg := fencedConfig()
 			cfg.TTL, cfg.MaxTTL = 8*time.Second, 20*time.Second // covers min-replicas-max-lag
 			provision(ctx, t, cfg, s.ways[0]...)
 			l := newLoad(ctx, t, cfg)

@@ -66,11 +66,11 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 		}
 		doctor := guideCommand(t)
 		cfg := redlock.Config{BestEffort: true, KeyPrefix: "lock:", NodeTimeout: patientConfig().NodeTimeout}
-		check(strings.Replace(doctor, "-strict", "-best-effort", 1), cli.ExitOK, "verdict: fine")
+		check(doctor+" -best-effort", cli.ExitOK, "verdict: fine")
 		must(t, open(cfg).TryDo(ctx, "k", doNothing))
 
-		check(doctor, cli.ExitProblems, `"lock:", the quarantine ends by itself 32s after that`)
-		cfg.BestEffort, cfg.Strict = false, true
+		check(doctor, cli.ExitOK, "the first client with this key prefix will wait 32s")
+		cfg.BestEffort = false
 		l := open(cfg)
 		err := l.TryDo(ctx, "k", doNothing)
 		wantText(t, err, "quarantined for", "this ends by itself")

@@ -25,7 +25,7 @@ func TestIdleLockerRarelyLooksForDeadShard(t *testing.T) {
 			ctx := scenario(t)
 			c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 3, NodeTimeout: time.Minute})
 			cfg := shardConfig()
-			cfg.Strict, cfg.BestEffort, cfg.Fenced = false, true, false
+			cfg.BestEffort, cfg.Fenced = true, false
 			waitForVoters(ctx, t, newLocker(t, cfg, way(c, t)...), 3)
 			dead := c.masters(ctx, t)[0]
 			var others []*redis.Client

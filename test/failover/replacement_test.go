@@ -25,6 +25,7 @@ type operation struct {
 	ctx      context.Context
 	t        *testing.T
 	members  []*redisproc.Server // those that serve or replicate slots
+	args     []string            // extra arguments for new members
 	firewall firewall            // silences the addresses of removed members
 	lockers  map[string]*redlock.Locker
 }
@@ -33,8 +34,11 @@ func startOperation(t *testing.T, o redisproc.ClusterOptions) (*operation, clust
 	scenario(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
+	if o.Shards-o.Empty == 1 && o.Replicas >= 0 {
+		o.Args = anyLag
+	}
 	c := startCluster(ctx, t, o)
-	op := &operation{ctx: ctx, t: t, members: c.Members(), lockers: map[string]*redlock.Locker{}}
+	op := &operation{ctx: ctx, t: t, args: o.Args, members: c.Members(), lockers: map[string]*redlock.Locker{}}
 	if o.Empty > 0 { // no slot map has the members of an empty shard
 		replicas, err := c.Replicas(ctx, op.members[0])
 		must(t, err)
@@ -48,7 +52,7 @@ func startOperation(t *testing.T, o redisproc.ClusterOptions) (*operation, clust
 
 // addLockers connects a Locker in each mode. Their prefixes start with keyPrefix.
 func (op *operation) addLockers(name, keyPrefix string, open func(redlock.Config) (*redlock.Locker, error)) {
-	for mode, cfg := range map[string]redlock.Config{"Strict": strictConfig(), "BestEffort": bestEffortConfig("")} {
+	for mode, cfg := range map[string]redlock.Config{"default": fencedConfig(), "BestEffort": bestEffortConfig("")} {
 		cfg.KeyPrefix = keyPrefix + mode + ":"
 		l, err := open(cfg)
 		must(op.t, err)
@@ -76,7 +80,7 @@ func (op *operation) open(keyPrefix string, opts redis.ClusterOptions) {
 // addReplica gives master a replica with a new address and node ID.
 func (op *operation) addReplica(master *redisproc.Server) *redisproc.Server {
 	ctx, t := op.ctx, op.t
-	s := redisproc.StartForTest(t, redisproc.Options{Cluster: true, Args: []string{"--repl-ping-replica-period", "1"}}).Server
+	s := redisproc.StartForTest(t, redisproc.Options{Cluster: true, Args: append([]string{"--repl-ping-replica-period", "1"}, op.args...)}).Server
 	admin, id := connect(t, s), connect(t, master).ClusterMyID(ctx).Val()
 	for _, member := range op.members {
 		host, port, _ := net.SplitHostPort(member.Addr())
@@ -223,6 +227,8 @@ func TestMembersAreAddedToLoneMaster(t *testing.T) {
 	op.open("lock:", redis.ClusterOptions{Addrs: c.Addrs()})
 	master := c.Members()[0]
 	replica := op.addReplica(master)
+	op.addReplica(master)
+	setOnAll(op.ctx, t, op.members, "min-replicas-to-write", "1")
 	pause(op.ctx, stepPause)
 	must(t, master.Kill())
 	op.promote(replica, "takeover")
@@ -246,13 +252,15 @@ func (op *operation) pauseReplicas(master *redisproc.Server, replicas ...*redisp
 }
 
 func TestMembersAreRecognizedAfterAbsence(t *testing.T) {
-	op, _ := startOperation(t, redisproc.ClusterOptions{Shards: 2, Empty: 1})
+	op, _ := startOperation(t, redisproc.ClusterOptions{Shards: 2, Empty: 1, Replicas: 2})
 	op.connectEveryWay()
-	master, replica := op.members[0], op.members[1]
-	op.pauseReplicas(master, replica)
+	master, replicas := op.members[0], op.members[1:]
+	op.pauseReplicas(master, replicas...)
 	must(t, master.Kill())
-	must(t, replica.Cont())
-	op.promote(replica, "takeover")
+	for _, s := range replicas {
+		must(t, s.Cont())
+	}
+	op.promote(replicas[0], "takeover")
 	op.checkRecovery()
 }
 
@@ -268,10 +276,17 @@ func TestMembersAreNotNeededToRecognizeTheirMaster(t *testing.T) {
 func TestLoneSurvivorIsRejectedUntilRestart(t *testing.T) {
 	op, c := startOperation(t, redisproc.ClusterOptions{Shards: 1, Replicas: 2, NodeTimeout: never})
 	n := fromURL(t, c.url())
-	lockOnce(op.ctx, t, newLocker(t, strictConfig(), n))
+	lockOnce(op.ctx, t, newLocker(t, fencedConfig(), n))
+	dead := []string{connect(t, op.members[0]).ClusterMyID(op.ctx).Val(), connect(t, op.members[1]).ClusterMyID(op.ctx).Val()}
 	must(t, op.members[0].Kill())
 	must(t, op.members[1].Kill())
 	op.promote(op.members[2], "takeover")
-	checkRefused(op.ctx, t, strictConfig(), n, "another cluster", "the only one left", "have stopped, restart this process")
-	lockOnce(op.ctx, t, newLocker(t, strictConfig(), fromURL(t, c.url())))
+	checkRefused(op.ctx, t, fencedConfig(), n, "another cluster", "the only one left", "have stopped, restart this process")
+
+	// A master that no member can replace needs no replicas.
+	for _, id := range dead {
+		must(t, connect(t, op.members[2]).ClusterForget(op.ctx, id).Err())
+	}
+	setOnAll(op.ctx, t, op.members[2:], "min-replicas-to-write", "0")
+	lockOnce(op.ctx, t, newLocker(t, fencedConfig(), fromURL(t, c.url())))
 }

@@ -2,7 +2,6 @@ package failover
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,11 +19,11 @@ import (
 )
 
 func TestSentinelMasterKilled(t *testing.T) {
-	requireStrict(t)
+	requireFailover(t)
 	t.Parallel()
 	ctx := testContext(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never})
-	l := startLoad(ctx, t, g, strictConfig())
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: anyLag})
+	l := startLoad(ctx, t, g, fencedConfig())
 	l.add("failover cluster client", fromClient(t, redis.NewFailoverClusterClient(g.options())))
 	l.addProcess("process 1", g.url())
 	l.addProcess("process 2", g.url())
@@ -43,8 +42,8 @@ func TestSentinelMasterKilled(t *testing.T) {
 // A paused master keeps its connections open, like a host that has lost power.
 func TestSentinelMasterHangs(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{})
-	l := startLoad(ctx, t, g, strictConfig())
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Args: anyLag})
+	l := startLoad(ctx, t, g, fencedConfig())
 	l.survive("pause", func() { must(t, g.master(ctx, t, nil).Stop()) })
 }
 
@@ -52,7 +51,7 @@ func TestSentinelMasterHangs(t *testing.T) {
 // Each contender has its own prefix, so that no other client writes its new marker.
 func TestSentinelReplicaMissesLock(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{Partitionable: true})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Partitionable: true, Args: anyLag})
 	old := g.master(ctx, t, nil)
 	type contest struct {
 		cfg       redlock.Config
@@ -67,15 +66,11 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 			contests[when+" "+way] = &contest{node: n}
 		}
 	}
-	const control = "new without Strict"
-	unprotected := redis.NewFailoverClient(g.options())
-	defer unprotected.Close()
-	contests[control] = &contest{node: redlock.Redis(unprotected.Options())}
+	const control = "new with BestEffort"
+	contests[control] = &contest{node: fromURL(t, g.url())}
 	for name, c := range contests {
-		c.cfg = redlock.Config{Strict: name != control, Fenced: true, KeyPrefix: name + ":", TTL: 4 * time.Second, MaxTTL: 4 * time.Second, NodeTimeout: time.Second}
-		if c.cfg.Strict {
-			provision(ctx, t, c.cfg, c.node)
-		}
+		c.cfg = redlock.Config{BestEffort: name == control, Fenced: name != control, KeyPrefix: name + ":", TTL: 4 * time.Second, MaxTTL: 4 * time.Second, NodeTimeout: time.Second}
+		provision(ctx, t, c.cfg, c.node)
 		c.holder = newLocker(t, c.cfg, fromURL(t, old.Addr()))
 		if strings.HasPrefix(name, "running") {
 			c.contender = newLocker(t, c.cfg, c.node)
@@ -86,7 +81,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 	for _, replica := range g.Members()[1:] {
 		c := connect(t, replica)
 		for _, contest := range contests {
-			if contest.cfg.Strict {
+			if !contest.cfg.BestEffort {
 				poll.NoError(ctx, t, func() error { return c.Get(ctx, contest.cfg.KeyPrefix+"quorumlock:marker").Err() })
 			}
 		}
@@ -100,14 +95,6 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 		c.held.KeepAlive()
 	}
 	master := connect(t, g.master(ctx, t, old))
-	// Without Strict, only a low uptime quarantines the new master.
-	poll.NoError(ctx, t, func() error {
-		report, err := redlock.Audit(ctx, []redlock.Node{redlock.Redis(master.Options())}, contests[control].cfg)
-		if err == nil && !report.QuorumMayVote {
-			err = errors.New(report.Nodes[0].WhyNot)
-		}
-		return err
-	})
 	for name, c := range contests {
 		if err := master.Get(ctx, c.cfg.KeyPrefix+"k").Err(); !errors.Is(err, redis.Nil) {
 			t.Fatalf("%s: reading the lock on the new master: %v, want no key", name, err)
@@ -145,7 +132,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 func TestSentinelPartitionWithMinReplicas(t *testing.T) {
 	ctx := scenario(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{Partitionable: true, Args: minReplicas(3)})
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	cfg.MaxTTL = 6 * time.Second // the lag, two seconds to notice it, and the TTL
 	l := startLoad(ctx, t, g, cfg)
 	old := g.master(ctx, t, nil)
@@ -161,42 +148,10 @@ func TestSentinelPartitionWithMinReplicas(t *testing.T) {
 	}
 }
 
-// This is a documented limit: by default, an isolated master never stops accepting
-// writes.
-func TestSentinelPartitionWithDefaultsGivesTwoHolders(t *testing.T) {
-	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{Partitionable: true})
-	cfg := strictConfig()
-	cfg.TTL, cfg.NodeTimeout = cfg.MaxTTL, cfg.MaxTTL/4
-	provision(ctx, t, cfg, fromURL(t, g.url()))
-	held := map[string]*redlock.Lease{}
-	holders := map[string]*redlock.Locker{}
-	for way, n := range bothWays(t, g) {
-		holders[way] = newLocker(t, cfg, n)
-		lockOnce(ctx, t, holders[way])
-	}
-	old := g.master(ctx, t, nil)
-	must(t, g.Isolate(ctx, old))
-	for way, l := range holders {
-		lease, err := l.Acquire(ctx, way)
-		must(t, err)
-		lease.KeepAlive()
-		held[way] = lease
-	}
-	g.master(ctx, t, old)
-	subtests(t, bothWays(t, g), func(t *testing.T, way string, n redlock.Node) {
-		_, err := newLocker(t, cfg, n).Acquire(ctx, way)
-		must(t, err)
-		if held[way].Remaining() == 0 {
-			t.Errorf("the first lease ended, want two holders: %v", context.Cause(held[way].Context()))
-		}
-	})
-}
-
 func TestSentinelPlannedFailover(t *testing.T) {
 	ctx := scenario(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(3)})
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	cfg.MaxTTL = 6 * time.Second
 	l := startLoad(ctx, t, g, cfg)
 	old := g.master(ctx, t, nil)
@@ -214,16 +169,16 @@ func TestFailedSentinelDoesNotBlockReconnecting(t *testing.T) {
 	ctx := scenario(t)
 	faults := map[string]func(*redisproc.Server) error{"hung": (*redisproc.Server).Stop, "dead": (*redisproc.Server).Kill}
 	subtests(t, faults, func(t *testing.T, _ string, fault func(*redisproc.Server) error) {
-		g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never})
-		provision(ctx, t, strictConfig(), fromURL(t, g.url()))
+		g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
+		provision(ctx, t, fencedConfig(), fromURL(t, g.url()))
 		// The client keeps asking the sentinel that it was given, and learns of the
 		// others from it. Each attempt to connect ends before the client gives up.
 		o := g.options()
 		o.SentinelAddrs, o.MaxRetries = o.SentinelAddrs[:1], -1
 		o.DialTimeout, o.ReadTimeout = 500*time.Millisecond, time.Second
 		lockers := []*redlock.Locker{
-			newLocker(t, strictConfig(), fromClient(t, redis.NewFailoverClient(o))),
-			newLocker(t, strictConfig(), fromURL(t, g.url())),
+			newLocker(t, fencedConfig(), fromClient(t, redis.NewFailoverClient(o))),
+			newLocker(t, fencedConfig(), fromURL(t, g.url())),
 		}
 		for _, l := range lockers {
 			lockOnce(ctx, t, l)
@@ -245,8 +200,8 @@ func TestFailedSentinelDoesNotBlockReconnecting(t *testing.T) {
 func TestFailoverOfOneNodeAmongThreeCausesNoOutage(t *testing.T) {
 	ctx := scenario(t)
 	plain := []*redisproc.Server{startServer(ctx, t), startServer(ctx, t)}
-	failing := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1})
-	stable := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never})
+	failing := startSentinels(ctx, t, redisproc.SentinelOptions{Args: anyLag})
+	stable := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
 	others := map[string]func(way string) []redlock.Node{
 		"two groups": func(way string) []redlock.Node {
 			return []redlock.Node{bothWays(t, stable)[way], fromURL(t, plain[0].Addr())}
@@ -257,7 +212,7 @@ func TestFailoverOfOneNodeAmongThreeCausesNoOutage(t *testing.T) {
 	}
 	var loads []*load
 	for name, rest := range others {
-		cfg := strictConfig()
+		cfg := fencedConfig()
 		cfg.KeyPrefix, cfg.TTL = name+":", cfg.MaxTTL
 		l := newLoad(ctx, t, cfg)
 		for way, n := range bothWays(t, failing) {
@@ -315,8 +270,8 @@ func TestFailoverOfOneNodeAmongThreeCausesNoOutage(t *testing.T) {
 
 func TestGroupListedTwiceHasOneVote(t *testing.T) {
 	ctx := scenario(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1, DownAfter: never})
-	if _, err := redlock.Dial([]string{g.url(), g.url()}, strictConfig()); !errors.Is(err, redlock.ErrInvalid) {
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
+	if _, err := redlock.Dial([]string{g.url(), g.url()}, fencedConfig()); !errors.Is(err, redlock.ErrInvalid) {
 		t.Errorf("the same URL twice: %v, want ErrInvalid", err)
 	}
 	reversed := g.SentinelAddrs()
@@ -327,7 +282,7 @@ func TestGroupListedTwiceHasOneVote(t *testing.T) {
 		"two URLs":       {fromURL(t, g.url()), fromURL(t, sentinelURL(g.MasterName(), reversed...))},
 		"client and URL": {shared, fromURL(t, g.url())},
 	}, func(t *testing.T, name string, nodes []redlock.Node) {
-		cfg := strictConfig()
+		cfg := fencedConfig()
 		cfg.KeyPrefix, cfg.Fenced, cfg.MaxTTL = name+":", false, time.Second
 		l := newLocker(t, cfg, nodes...)
 		poll.NoError(ctx, t, func() error {

@@ -45,7 +45,7 @@ func (c shardedCluster) check(t *testing.T, command string, status int, want ...
 	return text
 }
 
-const shardDoctor = "doctor -strict -fenced -fair -node-timeout 2s -prefix lock:"
+const shardDoctor = "doctor -fenced -fair -node-timeout 2s -prefix lock:"
 
 func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	want := []string{"fine, 3 of 3", "cluster-require-full-coverage no", "application's keys"}
@@ -93,7 +93,7 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 
 	for prefix, key := range map[string]string{"lock:a:": "b:c", "lock:a:b:": "c"} {
 		cfg := shardConfig()
-		cfg.KeyPrefix, cfg.MaxTTL = prefix, time.Hour // so that the nodes count as new
+		cfg.KeyPrefix = prefix
 		provision(ctx, t, cfg, c.fromClient(t)...)
 		_, err := newLocker(t, cfg, c.fromClient(t)...).Acquire(ctx, key)
 		must(t, err)
@@ -155,7 +155,7 @@ func TestCanceledMoveQuarantinesShard(t *testing.T) {
 func TestDoctorNamesSlotToMove(t *testing.T) {
 	ctx := scenario(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: 15 * time.Second, Args: partialCoverage})
-	c.check(t, "init -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
+	c.check(t, "init -unused -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
 	if text := c.check(t, shardDoctor, cli.ExitOK); strings.Contains(text, "coverage") {
 		t.Errorf("doctor recommends the current setting: %s", text)
 	}
@@ -172,6 +172,8 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 	lockOnce(ctx, t, l)
 	manageCluster(ctx, t, "fix", second.Addr())
 	c.masters(ctx, t) // waits until the members agree
+	// The Locker starts the moved slot's quarantine.
+	poll.NoError(ctx, t, func() error { return c.admin[first].Get(ctx, shardPrefix+keyname.Shards[0].Tag+keyname.Marker).Err() })
 	if text := c.check(t, shardDoctor, cli.ExitProblems, "slot 3272 master "+first.Addr()); strings.Contains(text, "share the") {
 		t.Error(text)
 	}
@@ -180,8 +182,8 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 
 func TestShardsOnOneMasterLockAndNameFromClient(t *testing.T) {
 	ctx := scenario(t)
-	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 1, NodeTimeout: 15 * time.Second})
-	c.check(t, "init -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
+	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 1, NodeTimeout: 15 * time.Second, Args: minReplicas(10)})
+	c.check(t, "init -unused -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
 	c.check(t, shardDoctor, cli.ExitWarnings, "only 1 of the 3 shards", "FromClient")
 	_, err := c.newLocker(ctx, t, "").TryAcquire(ctx, "k")
 	must(t, err)
@@ -198,7 +200,7 @@ func TestShardsOnOneMasterLockAndNameFromClient(t *testing.T) {
 // This test is not parallel, because moving thousands of slots keeps the machine busy.
 func TestRebalanceKeepsShardsApart(t *testing.T) {
 	skipIfShort(t)
-	requireStrict(t)
+	requireFailover(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 4, Empty: 1, Replicas: -1, NodeTimeout: never})

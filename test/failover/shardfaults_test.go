@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -56,17 +57,23 @@ func (c shardedCluster) nextMaster(s *redisproc.Server) *redisproc.Server {
 	return members[(slices.Index(members, s)+1)%(len(members)/2)]
 }
 
-// This test is not parallel, because it runs up to 50 servers.
+// This test is not parallel, and runs only two clusters at once. More would saturate two cores
+// under the race detector.
 func TestShardsLockThroughFaults(t *testing.T) {
 	skipIfShort(t)
-	requireStrict(t)
-	for _, size := range []int{3, 5} {
-		cases := map[string]fault{}
+	requireFailover(t)
+	slots := make(chan struct{}, 2)
+	var running sync.WaitGroup
+	for _, size := range []int{5, 3} {
 		for _, f := range clusterFaults {
-			cases[fmt.Sprint(size, " shards ", f)] = f
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				t.Run(fmt.Sprint(size, " shards ", f), func(t *testing.T) { testShardFault(t, size, f) })
+			})
 		}
-		subtests(t, cases, func(t *testing.T, _ string, f fault) { testShardFault(t, size, f) })
 	}
+	running.Wait()
 }
 
 // testShardFault applies f to each master or slot in turn.
@@ -74,7 +81,7 @@ func testShardFault(t *testing.T, size int, f fault) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*testTimeout)
 	defer cancel()
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: size, NodeTimeout: *shardNodeTimeout, Partitionable: f == cutOff, TLS: f != cutOff})
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	// A lease must outlast an election that follows a stall of this process.
 	cfg.KeyPrefix, cfg.Fair, cfg.TTL, cfg.MaxTTL = shardPrefix, size == 3, 10*time.Second, 10*time.Second
 	provision(ctx, t, cfg, c.fromClient(t)...)

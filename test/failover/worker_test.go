@@ -111,7 +111,7 @@ func runWorkerProcess(settings string) {
 		io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	cfg := strictConfig()
+	cfg := fencedConfig()
 	cfg.TTL, cfg.MaxTTL, cfg.KeyPrefix, cfg.Fair = s.TTL, s.MaxTTL, s.KeyPrefix, s.Fair
 	var mu sync.Mutex // guards standard output
 	err = runWorker(ctx, cfg, nodes, func(o observation) {
