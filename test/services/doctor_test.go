@@ -37,33 +37,35 @@ func TestCommandsReportService(t *testing.T) {
 		status        int
 		want          string
 	}{
-		{"ElastiCache 7.1", "doctor", cli.ExitOK, "verdict: fine"},
+		{"ElastiCache 7.1", "doctor", cli.ExitOK, "the first client with this key prefix will wait"},
+		{"ElastiCache 7.1", "doctor -strict", cli.ExitProblems, "no (no marker)"},
+		{"Upstash", "doctor", cli.ExitProblems, "it is Upstash"},
+		{"Upstash", "init -allow-unidentified", cli.ExitProblems, "it is Upstash"},
 		{"Azure Cache", "doctor", cli.ExitWarnings, "does not report whether it has replicas"},
-		{"Enterprise, defaults", "doctor", cli.ExitWarnings, "1095d0h no volatile-lru"},
-		{"Enterprise, defaults", "doctor -strict", cli.ExitProblems, "can evict locks"},
+		{"Enterprise, defaults", "doctor", cli.ExitProblems, "1095d0h no volatile-lru"},
+		{"Enterprise, defaults", "doctor", cli.ExitProblems, "can evict locks"},
 		{"Enterprise, defaults", "doctor -best-effort", cli.ExitOK, "eviction (maxmemory-policy volatile-lru), which Config.BestEffort accepts"},
 		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"best_effort": true`},
 		{"ElastiCache Serverless", "doctor -best-effort", cli.ExitOK, "verdict: works, with warnings"},
 		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"severity": "warning"`},
 		{"ElastiCache Serverless", "doctor -best-effort -prefix lock:", cli.ExitOK, "stop all clients, then put a hash tag"},
 		{"ElastiCache Serverless", "doctor -best-effort -prefix {locks}:", cli.ExitOK, "verdict: fine"},
-		{"ElastiCache Serverless", "doctor -strict -allow-unidentified", cli.ExitProblems, "is on a Cluster of one shard"},
+		{"ElastiCache Serverless", "doctor -allow-unidentified", cli.ExitProblems, "put a hash tag"},
 		{"Garnet, defaults", "doctor -best-effort", cli.ExitProblems, "start Garnet with --lua --lua-transaction-mode"},
 		{"Enterprise", "doctor -best-effort -strict", cli.ExitUsage, "cannot be combined"},
 		{"Enterprise", "init", cli.ExitProblems, "-allow-unidentified"},
 		{"Enterprise", "init " + allowed, cli.ExitOK, "written in "},
-		{"ElastiCache Serverless", "doctor -allow-unidentified", cli.ExitWarnings, "cluster of 1 yes unknown unknown unknown"},
-		{"ElastiCache Serverless", "doctor -allow-unidentified -fenced", cli.ExitProblems, "unset Config.Fenced"},
-		{"ElastiCache Serverless", "doctor -strict " + allowed, cli.ExitProblems, "no (no marker)"},
+		{"ElastiCache Serverless", "doctor " + allowed, cli.ExitWarnings, "cluster of 1 no (no marker) unknown unknown unknown"},
+		{"ElastiCache Serverless", "doctor -fenced " + allowed, cli.ExitProblems, "unset Config.Fenced"},
 		{"Azure Cache", "doctor -json -", cli.ExitWarnings, `"unreported": [ "connected_slaves" ]`},
 		{"Garnet, defaults", "doctor -json -", cli.ExitProblems, `"refused_scripts": { "extend": "ERR This instance`},
 		{"Garnet, defaults", "doctor", cli.ExitProblems, "locks cannot be renewed or released: start Garnet with --lua --lua-transaction-mode"},
 		{"Predixy", "doctor -allow-unidentified -fenced", cli.ExitWarnings, "1 of 1 nodes may vote"},
-		{"Envoy", "doctor -strict -prefix {locks}:", cli.ExitProblems, "-allow-unidentified"},
+		{"Envoy", "doctor -prefix {locks}:", cli.ExitProblems, "-allow-unidentified"},
 		{"Envoy", "doctor -best-effort", cli.ExitOK, "verdict: fine"},
 		{"Alibaba Cloud, script check", "doctor -best-effort", cli.ExitProblems, "script_check_enable to 0"},
 		{"Dragonfly", "doctor -allow-unidentified -fair", cli.ExitProblems, "--default_lua_flags=allow-undeclared-keys"},
-		{"Dragonfly", "init -allow-unidentified", cli.ExitProblems, "shortens the TTL"},
+		{"Dragonfly", "doctor -strict -allow-unidentified", cli.ExitProblems, "shortens the TTL"},
 	} {
 		t.Run(test.service+" "+test.args, func(t *testing.T) {
 			t.Parallel()
@@ -105,20 +107,21 @@ func TestDoctorWarnsOfCodis(t *testing.T) {
 	const warning = "is behind Codis"
 	s := startSharded(t, codis)
 	doctor := []string{"doctor", "-nodes", "redis://" + s.addr() + "?dial_timeout=1m"}
-	wantText(t, program.Check(t, cli.ExitWarnings, warning, doctor...), "1 of 1 nodes may vote")
+	program.Check(t, cli.ExitWarnings, warning, doctor...)
 	program.Check(t, cli.ExitOK, "verdict: fine", append(doctor, "-best-effort")...)
 
-	cfg := config("Strict tag")
-	strict := append(doctor, "-strict", "-prefix", cfg.KeyPrefix, "-max-ttl", cfg.MaxTTL.String())
-	program.Check(t, cli.ExitProblems, warning, strict...)
+	cfg := config("tag")
+	tagged := append(doctor, "-prefix", cfg.KeyPrefix, "-max-ttl", cfg.MaxTTL.String())
+	program.Check(t, cli.ExitProblems, warning, tagged...)
 	check(t, s.provision(t, cfg))
-	wantText(t, program.Check(t, cli.ExitWarnings, warning, strict...), "1 of 1 nodes may vote")
+	wantText(t, program.Check(t, cli.ExitWarnings, warning, tagged...), "1 of 1 nodes may vote")
 }
 
 func TestDoctorDoesNotTakeOtherServersForCodis(t *testing.T) {
 	t.Parallel()
 	for _, blocked := range [][]string{{"CLIENT"}, {"CLIENT", "INFO REPLICATION"}} {
 		s := startService(t, profile{info: fields(likeRedis), blocked: unknown(blocked...)})
+		check(t, s.provision(t, redlock.Config{}))
 		program.Check(t, cli.ExitOK, "verdict: fine", "doctor", "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")
 	}
 }
@@ -126,7 +129,7 @@ func TestDoctorDoesNotTakeOtherServersForCodis(t *testing.T) {
 func TestLockerNoticesRestartBehindCodisWithOneShard(t *testing.T) {
 	t.Parallel()
 	s := startService(t, codis)
-	l := newLocker(t, s.nodes(), config(""))
+	l := newLocker(t, s.nodes(), s.provisioned(t, ""))
 	_, err := l.TryAcquire(t.Context(), "before")
 	check(t, err)
 	s.replace(0, startServer(t))

@@ -39,19 +39,19 @@ func TestHiddenFailoverGivesTwoHoldersOnlyIfAllowed(t *testing.T) {
 	for name, p := range behindProxy {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, replica, allowed := startService(t, p), startServer(t), config(allowedStrict)
-			check(t, s.provision(t, allowed))
+			s, replica := startService(t, p), startServer(t)
+			risky := s.provisioned(t, allowed)
 			replica.Follow(s.shard(0))
 			replica.Do("replicaof", "no", "one")
-			first, err := tryAcquire(t, s.nodes(), allowed, "key")
+			first, err := tryAcquire(t, s.nodes(), risky, "key")
 			check(t, err)
 			s.replace(0, replica)
 
-			strict := allowed
-			strict.AllowUnidentified = false
-			_, err = tryAcquire(t, s.nodes(), strict, "key")
-			wantText(t, err, "Config.Strict cannot detect a failover", "set Config.AllowUnidentified")
-			if _, err = tryAcquire(t, s.nodes(), allowed, "key"); err != nil || first.Remaining() <= 0 {
+			safe := risky
+			safe.AllowUnidentified = false
+			_, err = tryAcquire(t, s.nodes(), safe, "key")
+			wantText(t, err, "hides its process", "a failover", "set Config.AllowUnidentified")
+			if _, err = tryAcquire(t, s.nodes(), risky, "key"); err != nil || first.Remaining() <= 0 {
 				t.Errorf("with AllowUnidentified: got %v, want a second holder", err)
 			}
 		})
@@ -60,10 +60,10 @@ func TestHiddenFailoverGivesTwoHoldersOnlyIfAllowed(t *testing.T) {
 
 func TestMarkerDetectsFlushOfUnidentifiedServer(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"ElastiCache Serverless", "Enterprise", "Garnet", "INFO denied"} {
+	for name, features := range map[string]string{"ElastiCache Serverless": allowed, "Enterprise": allowed, "Garnet": allowed, "INFO denied": allowedStrict} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, cfg := startService(t, services[name].profile), config(allowedStrict)
+			s, cfg := startService(t, services[name].profile), config(features)
 			check(t, s.provision(t, cfg))
 			running := newLocker(t, s.nodes(), cfg)
 			_, err := running.TryAcquire(t.Context(), "other")
@@ -82,7 +82,7 @@ func TestMarkerDetectsFlushOfUnidentifiedServer(t *testing.T) {
 
 func TestReplacedShardLeavesOneHolder(t *testing.T) {
 	t.Parallel()
-	for _, features := range []string{"Strict AllowUnidentified", allowedStrict} {
+	for _, features := range []string{"AllowUnidentified", allowed} {
 		t.Run(features, func(t *testing.T) {
 			t.Parallel()
 			s, cfg := startService(t, enterprise, startServer(t), startServer(t)), config(features)
@@ -91,7 +91,7 @@ func TestReplacedShardLeavesOneHolder(t *testing.T) {
 				key = fmt.Sprint("key", i)
 			}
 			if err := s.provision(t, cfg); err != nil {
-				if features == allowedStrict {
+				if features == allowed {
 					t.Fatal(err)
 				}
 				wantText(t, err, "put a hash tag in Config.KeyPrefix")
@@ -136,14 +136,14 @@ func TestBestEffortNeedsNoHashTagOnHiddenShards(t *testing.T) {
 
 func TestAuditWithBestEffortWarnsOfMarkerUnderItsPrefix(t *testing.T) {
 	t.Parallel()
-	s, strict, cfg := startService(t, plainRedis), config("Strict"), config("BestEffort")
-	check(t, s.provision(t, strict))
+	s, cfg := startService(t, plainRedis), config("BestEffort")
+	marked := s.provisioned(t, "")
 	if got := findings(audit(t, s.nodes(), cfg)); got != "" {
 		t.Errorf("under another prefix: got %s", got)
 	}
-	cfg.KeyPrefix = strict.KeyPrefix
-	wantText(t, findings(audit(t, s.nodes(), cfg)), "warning: has a marker of Config.Strict", `delete the key "Strict:quorumlock:marker"`)
-	s.shard(0).Do("del", "Strict:quorumlock:marker")
+	cfg.KeyPrefix = marked.KeyPrefix
+	wantText(t, findings(audit(t, s.nodes(), cfg)), "warning: has a marker", `delete the key ":quorumlock:marker"`)
+	s.shard(0).Do("del", ":quorumlock:marker")
 	if got := findings(audit(t, s.nodes(), cfg)); got != "" {
 		t.Errorf("after following the advice: got %s", got)
 	}
@@ -154,7 +154,7 @@ func TestShortenedMarkerNeverCounts(t *testing.T) {
 	t.Parallel()
 	p := dragonfly
 	p.info = fields(likeRedis) // only the cap gives this server away
-	s, cfg := startService(t, p), config("Strict")
+	s, cfg := startService(t, p), config("")
 	wantText(t, redlock.Init(t.Context(), s.nodes(), cfg), "it shortens the TTL")
 	for range 2 { // each client finds the marker of the one before
 		_, err := tryAcquire(t, s.nodes(), cfg, "key")
@@ -167,7 +167,7 @@ func TestShortenedMarkerNeverCounts(t *testing.T) {
 
 func TestInitQuarantinesServerWithoutUptime(t *testing.T) {
 	t.Parallel()
-	s, cfg := startService(t, serverless), config(allowedStrict)
+	s, cfg := startService(t, serverless), config(allowed)
 	check(t, redlock.Init(t.Context(), s.nodes(), cfg))
 	_, err := tryAcquire(t, s.nodes(), cfg, "key")
 	wantQuarantine(t, err, node.CauseNewMarker)
@@ -179,13 +179,13 @@ func TestThreeServerlessCachesVoteAfterFirstQuarantine(t *testing.T) {
 	for range 3 {
 		nodes = append(nodes, startService(t, serverless).nodes()...)
 	}
-	_, err := tryAcquire(t, nodes, config(""), "key")
-	wantText(t, err, "does not report its uptime")
-	if strings.Contains(fmt.Sprint(err, audit(t, nodes, config(""))), "restarted") {
+	_, err := tryAcquire(t, nodes, config(allowed), "key")
+	wantQuarantine(t, err, node.CauseNewMarker)
+	if strings.Contains(fmt.Sprint(err, audit(t, nodes, config(allowed))), "restarted") {
 		t.Errorf("a restart is reported: %v", err)
 	}
 
-	l := newLocker(t, nodes, redlock.Config{TTL: 950 * time.Millisecond, MaxTTL: 950 * time.Millisecond})
+	l := newLocker(t, nodes, redlock.Config{AllowUnidentified: true, KeyPrefix: "{short}:", TTL: 950 * time.Millisecond, MaxTTL: 950 * time.Millisecond})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	_, err = l.Acquire(ctx, "other")
@@ -197,8 +197,25 @@ func TestThreeServerlessCachesVoteAfterFirstQuarantine(t *testing.T) {
 	})
 }
 
+// Upstash can grant a lock twice without any fault, so only BestEffort accepts it.
+func TestUpstashIsRefused(t *testing.T) {
+	t.Parallel()
+	s := startService(t, upstash)
+	for _, cfg := range []redlock.Config{{}, {AllowUnidentified: true}} {
+		_, err := tryAcquire(t, s.nodes(), cfg, "key")
+		wantText(t, err, "it is Upstash", "use another server")
+		wantText(t, redlock.Init(t.Context(), s.nodes(), cfg), "it is Upstash")
+		wantText(t, findings(audit(t, s.nodes(), cfg)), barUpstash)
+	}
+	if keys := s.shard(0).Do("keys", "*"); keys != "[]" {
+		t.Errorf("got the keys %s, want none", keys)
+	}
+	_, err := tryAcquire(t, s.nodes(), config("BestEffort"), "key")
+	check(t, err)
+}
+
 // AllowUnidentified does not extend to a node that is known to fail over.
-func TestStrictRejectsSentinelGroupThatDeniesInfo(t *testing.T) {
+func TestSentinelGroupThatDeniesInfoIsRejected(t *testing.T) {
 	t.Parallel()
 	s := startService(t, services["INFO denied"].profile)
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -206,15 +223,15 @@ func TestStrictRejectsSentinelGroupThatDeniesInfo(t *testing.T) {
 	}
 	// These are the options of a go-redis Sentinel client.
 	nodes := []redlock.Node{redlock.Redis(&redis.Options{Addr: "FailoverClient", Dialer: dial, DialTimeout: patience})}
-	_, err := tryAcquire(t, nodes, config(allowedStrict), "key")
+	_, err := tryAcquire(t, nodes, config(allowed), "key")
 	wantText(t, err, "it fails over, and does not report its identity", "permit INFO")
-	wantText(t, findings(audit(t, nodes, config(allowedStrict))), "problem: is not a voter: it fails over")
+	wantText(t, findings(audit(t, nodes, config(allowed))), "problem: is not a voter: it fails over")
 }
 
-func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
+func TestClockIsCheckedOnServerWithoutTimeInInfo(t *testing.T) {
 	t.Parallel()
 	server := redisproc.StartForTest(t, redisproc.Options{SkewedClock: true})
-	p, cfg := profile{info: fields(likeRedis + "-server_time_usec")}, config("Strict")
+	p, cfg := profile{info: fields(likeRedis + "-server_time_usec")}, config("")
 	s := startService(t, p, server)
 	check(t, s.provision(t, cfg))
 	check(t, server.StepClock(time.Hour))
@@ -226,7 +243,7 @@ func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
 	}
 
 	p.blocked = unknown("TIME")
-	wantText(t, findings(audit(t, startService(t, p, server).nodes(), cfg)), "warning: does not allow this user to run time, so Config.Strict misses a jump")
+	wantText(t, findings(audit(t, startService(t, p, server).nodes(), cfg)), "warning: does not allow this user to run time", "a jump")
 }
 
 func TestAuditRecognizesReplicaThatDisconnectsWriters(t *testing.T) {

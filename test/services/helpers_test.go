@@ -3,7 +3,6 @@ package services
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -39,7 +38,7 @@ func startServer(t *testing.T, args ...string) *redisproc.TestServer {
 	return redisproc.StartForTest(t, redisproc.Options{Args: args})
 }
 
-// config returns a configuration with the given features, such as "Strict Fair". Its
+// config returns a configuration with the given features, such as "Fenced Fair". Its
 // leases and quarantines outlast a test. "tag" puts a hash tag in the key prefix.
 func config(features string) redlock.Config {
 	has := func(feature string) bool { return strings.Contains(features, feature) }
@@ -54,21 +53,19 @@ func config(features string) redlock.Config {
 	return cfg
 }
 
-// provision runs Init if cfg needs it, and then ages the marker past its quarantine.
+// provision spares the unused service its first quarantine.
 func (s *service) provision(t *testing.T, cfg redlock.Config) error {
 	t.Helper()
-	if !cfg.Strict {
-		return nil
-	}
-	if err := redlock.Init(t.Context(), s.nodes(), cfg); err != nil {
-		return err
-	}
-	key := cfg.KeyPrefix + markerKey
-	shard := s.shard(s.shardOf(key, len(s.shards)))
-	ttl, err := strconv.ParseInt(shard.Do("pttl", key), 10, 64)
-	check(t, err)
-	shard.Do("pexpire", key, ttl-2*cfg.MaxTTL.Milliseconds())
-	return nil
+	cfg.Fenced = false // saves InitUnused's delay
+	return redlock.InitUnused(t.Context(), s.nodes(), cfg)
+}
+
+// provisioned is like config, and lets s vote at once.
+func (s *service) provisioned(t *testing.T, features string) redlock.Config {
+	t.Helper()
+	cfg := config(features)
+	check(t, s.provision(t, cfg))
+	return cfg
 }
 
 func newLocker(t *testing.T, nodes []redlock.Node, cfg redlock.Config) *redlock.Locker {

@@ -61,9 +61,7 @@ func (r *rotation) node() redlock.Node {
 // lock returns a Locker on r.node, and a lease that it has acquired as the current user.
 func (r *rotation) lock(t *testing.T, features string) (*redlock.Locker, *redlock.Lease) {
 	t.Helper()
-	cfg := config(features)
-	check(t, r.provision(t, cfg))
-	l := newLocker(t, []redlock.Node{r.node()}, cfg)
+	l := newLocker(t, []redlock.Node{r.node()}, r.provisioned(t, features))
 	held, err := l.TryAcquire(t.Context(), "held")
 	check(t, err)
 	return l, held
@@ -90,7 +88,7 @@ var revocations = map[string]func(*rotation){
 func TestRotationFailsNoCall(t *testing.T) {
 	t.Parallel()
 	for name, revoke := range revocations {
-		for _, features := range []string{"Fenced", "Strict Fair", "BestEffort"} {
+		for _, features := range []string{"Fenced", "Fair", "BestEffort"} {
 			t.Run(name+" "+features, func(t *testing.T) {
 				t.Parallel()
 				ctx, r := t.Context(), startRotation(t)
@@ -140,7 +138,7 @@ func TestLockerFollowsProviderToDefaultUser(t *testing.T) {
 		user, password, _ = r.credentials(t.Context())
 		return user, password
 	}
-	l := newLocker(t, []redlock.Node{redlock.Redis(&redis.Options{Addr: r.addr(), DialTimeout: patience, CredentialsProvider: provider})}, config(""))
+	l := newLocker(t, []redlock.Node{redlock.Redis(&redis.Options{Addr: r.addr(), DialTimeout: patience, CredentialsProvider: provider})}, r.provisioned(t, ""))
 	check(t, l.TryDo(t.Context(), "key", nothing))
 	r.provide(func() (string, string, error) { return "", "", nil })
 	r.setUser("old", "reset")
@@ -217,7 +215,8 @@ func TestLockerLeavesFaultyUserAfterCorrection(t *testing.T) {
 
 func TestSlowProviderDelaysNoCallAndHelpsLaterOnes(t *testing.T) {
 	t.Parallel()
-	r, cfg := startRotation(t), config("")
+	r := startRotation(t)
+	cfg := r.provisioned(t, "")
 	cfg.NodeTimeout = 0
 	l := newLocker(t, []redlock.Node{r.node()}, cfg)
 	check(t, l.Ready(t.Context()))
@@ -234,7 +233,8 @@ func TestSlowProviderDelaysNoCallAndHelpsLaterOnes(t *testing.T) {
 
 func TestHungCallOfProviderBlocksNoLaterOne(t *testing.T) {
 	t.Parallel()
-	r, cfg := startRotation(t), config("")
+	r := startRotation(t)
+	cfg := r.provisioned(t, "")
 	cfg.NodeTimeout = 0
 	l := newLocker(t, []redlock.Node{r.node()}, cfg)
 	check(t, l.Ready(t.Context()))
@@ -270,7 +270,7 @@ func TestGrantBeforeDeniedProbeNeedsAnotherProbe(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			r := startRotation(t)
-			l, _ := r.lock(t, "Strict")
+			l, _ := r.lock(t, "")
 			r.provide(func() (string, string, error) {
 				if r.asked.Load() == 2 { // not for the reconnect, which may outlast the test
 					r.shard(0).Do(meanwhile...)

@@ -55,7 +55,7 @@ func unknown(commands ...string) map[string]string {
 }
 
 const (
-	// longUp keeps a new server out of quarantine.
+	// longUp hides that a server is new.
 	longUp = " uptime_in_seconds:864000 "
 	// likeRedis has every field that the library reads.
 	likeRedis = longUp + `redis_version:7.2.4 redis_mode:standalone run_id server_time_usec maxmemory:1073741824
@@ -76,6 +76,7 @@ var (
 		needsKeys:        true,
 	}
 	enterprise = enterpriseWith("maxmemory_policy:noeviction")
+	upstash    = profile{info: fields("upstash_version:1.12.0 redis_version:6.2.6 redis_mode:standalone maxmemory:1073741824 maxmemory_policy:noeviction role connected_slaves cluster_enabled:0")}
 	dragonfly  = profile{
 		info:             fields(longUp + "redis_version:7.4.0 dragonfly_version:df-v1.30.0 maxmemory:1073741824 maxmemory_policy:noeviction role connected_slaves master_replid"),
 		declaredKeysOnly: true,

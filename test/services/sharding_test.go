@@ -69,7 +69,8 @@ func wantHeld(ctx context.Context, rival *redlock.Locker, key string) error {
 	return err
 }
 
-// wantNoLocks checks that both shards were used, and have no keys but fence counters.
+// wantNoLocks checks that both shards were used, and have no keys but fence counters
+// and a marker.
 func (s *service) wantNoLocks(t *testing.T) {
 	t.Helper()
 	for i := range 2 {
@@ -77,7 +78,7 @@ func (s *service) wantNoLocks(t *testing.T) {
 			t.Errorf("shard %d was not used", i)
 		}
 		for key := range strings.FieldsSeq(strings.Trim(s.shard(i).Do("keys", "*"), "[]")) {
-			if !strings.Contains(key, ":fence") {
+			if !strings.Contains(key, ":fence") && !strings.HasSuffix(key, markerKey) {
 				t.Errorf("%s is left on shard %d", key, i)
 			}
 		}
@@ -93,18 +94,18 @@ func TestLocksWorkBehindShardingProxy(t *testing.T) {
 			if p.ignoresTags {
 				all = append(all, "Fenced AllowUnidentified tag")
 			}
-			if p.clusterNodes > 1 {
-				all = all[:1] // other modes need Strict, and with it a tag that selects one shard
+			if p.info["run_id"] == fixedRunID {
+				all = all[:1] // a recognized proxy otherwise needs a tag that selects one shard
 			}
 			for _, features := range all {
-				t.Run(features, func(t *testing.T) { testLocks(t, startSharded(t, p), config(features)) })
+				t.Run(features, func(t *testing.T) { testLocks(t, startSharded(t, p), features) })
 			}
 		})
 	}
 }
 
-func testLocks(t *testing.T, s *service, cfg redlock.Config) {
-	ctx := t.Context()
+func testLocks(t *testing.T, s *service, features string) {
+	ctx, cfg := t.Context(), s.provisioned(t, features)
 	holder, rival := newLocker(t, s.nodes(), cfg), newLocker(t, s.nodes(), cfg)
 	leases := make([]*redlock.Lease, len(workerKeys()))
 	for range 2 { // the second round finds the scripts cached
@@ -130,7 +131,8 @@ func TestFeaturesWorkBehindShardingProxy(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			s, cfg := startSharded(t, codis), config(features)
+			s := startSharded(t, codis)
+			cfg := s.provisioned(t, features)
 			holder, rival := newLocker(t, s.nodes(), cfg), newLocker(t, s.nodes(), cfg)
 			excluding := func(ctx context.Context, lease *redlock.Lease) error {
 				return errors.Join(lease.Extend(ctx, 2*cfg.TTL), wantHeld(ctx, rival, lease.Key()))
@@ -231,6 +233,7 @@ func TestFencingTokenExceedsCounterOnWrongShard(t *testing.T) {
 	wrong := startService(t, plainRedis, s.shard(1-s.shardOf(cfg.KeyPrefix+"key", 2)))
 	var last *redlock.Lease
 	for _, via := range []*service{s, wrong, wrong, s} {
+		check(t, via.provision(t, cfg))
 		lease, err := tryAcquire(t, via.nodes(), cfg, "key")
 		check(t, err)
 		check(t, lease.Release(t.Context()))
@@ -269,7 +272,7 @@ func TestErrorsExplainUnusableProxy(t *testing.T) {
 
 	const advice = "script_check_enable to 0"
 	s := startService(t, checksScripts)
-	_, err = tryAcquire(t, s.nodes(), config("Fenced"), "key")
+	_, err = tryAcquire(t, s.nodes(), config(""), "key")
 	wantText(t, err, advice)
 	lease, err := tryAcquire(t, s.nodes(), config("BestEffort"), "key")
 	check(t, err)

@@ -16,31 +16,34 @@ import (
 
 // The start of each finding that a profile can cause.
 const (
-	evicts        = "warning: evicts keys when its memory is full"
-	mayEvict      = "warning: does not report its eviction policy"
-	proxied       = "warning: is behind a proxy that hides its restarts and failovers"
-	anonymous     = "warning: does not report its identity, but votes"
-	replicated    = "warning: has replicas"
-	mayReplicate  = "warning: does not report whether it has replicas"
-	notIsolated   = "warning: keeps accepting writes"
-	noIsolation   = "warning: does not report cluster-node-timeout"
-	noClock       = "warning: does not allow this user to run time"
-	isKeyDB       = "warning: runs KeyDB"
-	barEvicting   = "problem: is not a voter: it can evict locks"
-	barMayEvict   = "problem: is not a voter: it does not report its eviction policy"
-	barProxied    = "problem: is not a voter: it is behind a proxy"
-	barSharded    = "problem: is not a voter: it may spread keys over several shards"
-	barOutdated   = "problem: is not a voter: it runs Redis"
-	barShortTTL   = "problem: is not a voter: it shortens the TTL"
-	barAnonymous  = "problem: does not report its identity"
-	barReplica    = "problem: is a replica"
-	barMember     = "problem: is one of 6 nodes of a cluster"
-	noUptime      = "problem: is quarantined for 1h0m38s more: does not report its uptime"
-	noFencing     = "problem: cannot run the script that issues fencing tokens"
-	noMarker      = "problem: cannot be checked by Config.Strict"
-	noScripts     = "problem: cannot run the lock's scripts"
-	noQueues      = "problem: cannot keep the queues of Config.Fair"
-	allowedStrict = "Strict AllowUnidentified tag"
+	mayEvict     = "warning: does not report its eviction policy"
+	proxied      = "warning: is behind a proxy that hides its restarts and failovers"
+	anonymous    = "warning: does not report its identity, but votes"
+	mayReplicate = "warning: does not report whether it has replicas"
+	notIsolated  = "warning: keeps accepting writes"
+	noIsolation  = "warning: does not report cluster-node-timeout"
+	noMaxLag     = "warning: does not report min-replicas-max-lag"
+	noClock      = "warning: does not allow this user to run time"
+	isKeyDB      = "warning: runs KeyDB"
+	barEvicting  = "problem: is not a voter: it can evict locks"
+	barMayEvict  = "problem: is not a voter: it does not report its eviction policy"
+	barProxied   = "problem: is not a voter: it is behind a proxy"
+	barSharded   = "problem: is not a voter: it may spread keys over several shards"
+	barOutdated  = "problem: is not a voter: it runs Redis"
+	barShortTTL  = "problem: is not a voter: it shortens the TTL"
+	barAnonymous = "problem: does not report its identity"
+	barReplica   = "problem: is a replica"
+	barMember    = "problem: is one of 6 nodes of a cluster"
+	noFencing    = "problem: cannot run the script that issues fencing tokens"
+	noMarker     = "problem: cannot be checked"
+	noScripts    = "problem: cannot run the lock's scripts"
+	noQueues     = "problem: cannot keep the queues of Config.Fair"
+	barUpstash   = "problem: is not a voter: it is Upstash"
+)
+
+const (
+	allowed       = "AllowUnidentified tag"
+	allowedStrict = "Strict " + allowed // keeps a marker on a server without a run_id too
 )
 
 // verdicts holds the findings for each configuration. The plain, Strict, Fenced and Fair
@@ -52,31 +55,31 @@ var services = map[string]struct {
 	profile
 	want verdicts
 }{
-	"ElastiCache 7.1, defaults":   {elastiCache("redis_version:7.1.0" + evicting), verdicts{"": {evicts}, "Strict": {barEvicting}, allowedStrict: {barEvicting}}},
-	"ElastiCache 7.1":             {elastiCache("redis_version:7.1.0"), nil},
-	"ElastiCache 7.1, replicated": {elastiCache("redis_version:7.1.0 connected_slaves:1"), verdicts{"": {replicated}, "Strict": {notIsolated}}},
-	"ElastiCache 6.2":             {elastiCache("redis_version:6.2.6"), verdicts{"Strict": {barOutdated}}},
+	"ElastiCache 7.1, defaults":              {elastiCache("redis_version:7.1.0" + evicting), verdicts{"": {barEvicting}, allowed: {barEvicting}}},
+	"ElastiCache 7.1":                        {elastiCache("redis_version:7.1.0"), nil},
+	"ElastiCache 7.1, replicated":            {elastiCache("redis_version:7.1.0 connected_slaves:1"), verdicts{"": {notIsolated}}},
+	"ElastiCache 6.2":                        {elastiCache("redis_version:6.2.6"), verdicts{"Strict": {barOutdated}}},
+	"ElastiCache 6.2, min-replicas-to-write": {elastiCache("redis_version:6.2.6 connected_slaves:1 min_slaves_good_slaves:1"), verdicts{"": {barOutdated, noMaxLag}}},
 	"ElastiCache Serverless": {serverless, verdicts{
-		"":                         {noUptime, proxied, mayEvict},
-		"Fenced":                   {noFencing, proxied, mayEvict},
-		"Strict":                   {barProxied},
-		"AllowUnidentified":        {proxied, mayEvict},
-		"Strict AllowUnidentified": {barSharded, proxied, mayEvict},
-		allowedStrict:              {proxied, mayEvict},
+		"":                  {barProxied},
+		"Fenced " + allowed: {noFencing, proxied, mayEvict},
+		"AllowUnidentified": {barSharded, proxied, mayEvict},
+		allowed:             {proxied, mayEvict},
 	}},
 	"MemoryDB":                      {memoryDB(""), nil},
-	"MemoryDB, replicated":          {memoryDB("connected_slaves:1"), verdicts{"": {replicated}, "Strict": {noIsolation}}},
-	"MemoryDB, blank run_id":        {memoryDB("run_id:"), verdicts{"": {barAnonymous}, allowedStrict: {anonymous}}},
-	"Memorystore, defaults":         {memorystore(evicting), verdicts{"": {evicts}, "Strict": {barEvicting}}},
+	"MemoryDB, replicated":          {memoryDB("connected_slaves:1"), verdicts{"": {noIsolation}}},
+	"MemoryDB, blank run_id":        {memoryDB("run_id:"), verdicts{"": {barAnonymous}, allowed: {anonymous}, allowedStrict: {anonymous}}},
+	"Memorystore, defaults":         {memorystore(evicting), verdicts{"": {barEvicting}}},
 	"Memorystore":                   {memorystore(""), nil},
-	"Memorystore Cluster, defaults": {memorystoreCluster(evicting), verdicts{"": {evicts}, "Strict": {barEvicting}}},
+	"Memorystore Cluster, defaults": {memorystoreCluster(evicting), verdicts{"": {barEvicting}}},
 	"Memorystore Cluster":           {memorystoreCluster(""), nil},
-	"Azure Cache, defaults":         {azureCache(evicting), verdicts{"": {mayReplicate, evicts}, "Strict": {barOutdated, mayReplicate}}},
+	"Azure Cache, defaults":         {azureCache(evicting), verdicts{"": {barEvicting, mayReplicate}, "Strict": {barOutdated, mayReplicate}}},
 	"Azure Cache":                   {azureCache(""), verdicts{"": {mayReplicate}, "Strict": {barOutdated, mayReplicate}}},
-	"Enterprise, no policy":         {enterpriseWith(""), verdicts{"": {proxied, mayEvict}, "Strict": {barProxied}, allowedStrict: {proxied, mayEvict}}},
-	"Enterprise, defaults":          {enterpriseWith(evicting), verdicts{"": {proxied, evicts}, "Strict": {barEvicting}, allowedStrict: {barEvicting, proxied}}},
-	"Enterprise": {enterprise, verdicts{
-		"": {proxied}, "Strict": {barProxied}, "Strict AllowUnidentified": {barSharded, proxied}, allowedStrict: {proxied},
+	"Enterprise, no policy":         {enterpriseWith(""), verdicts{"": {barProxied}, allowed: {proxied, mayEvict}}},
+	"Enterprise, defaults":          {enterpriseWith(evicting), verdicts{"": {barEvicting}, allowed: {barEvicting, proxied}}},
+	"Enterprise":                    {enterprise, verdicts{"": {barProxied}, "AllowUnidentified": {barSharded, proxied}, allowed: {proxied}}},
+	"Upstash": {upstash, verdicts{
+		"": {barUpstash}, "AllowUnidentified": {barUpstash, anonymous}, allowed: {barUpstash, anonymous}, allowedStrict: {barUpstash, anonymous},
 	}},
 	"Aiven, DigitalOcean": {profile{info: fields(likeRedis), blocked: unknown("CONFIG", "CLUSTER", "COMMAND", "ACL")}, nil},
 	"Heroku, Render":      {profile{info: fields(likeRedis + "-redis_mode server_name:valkey valkey_version:8.1.0 server_mode:standalone")}, nil},
@@ -90,34 +93,31 @@ var services = map[string]struct {
 		"BestEffort Fair":        {noQueues},
 	}},
 	"Garnet, defaults": {garnet(false), verdicts{
-		"": {noScripts, mayEvict}, "Fenced": {noFencing, noScripts, mayEvict}, "Strict": {barMayEvict, noScripts}, allowedStrict: {noMarker, noScripts, mayEvict},
-		"BestEffort": {noScripts},
+		"": {barMayEvict, noScripts}, allowed: {noMarker, noScripts, mayEvict}, "BestEffort": {noScripts},
 	}},
-	"Garnet":                {garnet(true), verdicts{"": {mayEvict}, "Strict": {barMayEvict}, "Strict AllowUnidentified": {mayEvict}}},
+	"Garnet":                {garnet(true), verdicts{"": {barMayEvict}, "AllowUnidentified": {mayEvict}}},
 	"KeyDB":                 {keyDB(""), nil},
-	"KeyDB, replicated":     {keyDB("connected_slaves:1 min_slaves_good_slaves:1"), verdicts{"": {replicated}, "Strict": {isKeyDB}}},
-	"KeyDB, active replica": {keyDB("role:active-replica"), verdicts{"": {barReplica}, allowedStrict: {barReplica}, "BestEffort": {barReplica}}},
+	"KeyDB, replicated":     {keyDB("connected_slaves:1 min_slaves_good_slaves:1"), verdicts{"": {isKeyDB}}},
+	"KeyDB, active replica": {keyDB("role:active-replica"), verdicts{"": {barReplica}, allowed: {barReplica}, "BestEffort": {barReplica}}},
 	"Kvrocks": {kvrocks("kvrocks_version:2.10.0 connected_slaves"), verdicts{
 		"": {barAnonymous}, "Strict": {barOutdated}, "AllowUnidentified": {anonymous}, allowedStrict: {barOutdated, anonymous},
 	}},
 	"Kvrocks, unnamed": {kvrocks(""), verdicts{
-		"": {barAnonymous, mayReplicate, mayEvict}, "Strict": {barOutdated, mayReplicate}, "AllowUnidentified": {anonymous, mayReplicate, mayEvict},
+		"": {barAnonymous, mayReplicate}, "Strict": {barOutdated, mayReplicate}, "AllowUnidentified": {anonymous, mayReplicate, mayEvict},
 	}},
 	"Kvrocks, version 7": {kvrocks("redis_version:7.0.0 kvrocks_version:2.15.0 connected_slaves"), verdicts{"": {barAnonymous}, allowedStrict: {anonymous}}},
 	"Predixy": {predixy, verdicts{
-		"": {barAnonymous, mayReplicate, mayEvict}, "Strict": {barAnonymous, noClock, mayReplicate}, "Fenced AllowUnidentified": {anonymous, mayReplicate, mayEvict},
+		"": {barAnonymous, noClock, mayReplicate}, "Fenced": {barAnonymous, mayReplicate}, "Fenced AllowUnidentified": {anonymous, mayReplicate, mayEvict},
 	}},
-	"Envoy": {envoy, verdicts{"": {barMember, proxied}, "Strict": {barMember}, "Strict tag": {barProxied}, allowedStrict: {proxied}}},
+	"Envoy": {envoy, verdicts{"": {barMember}, "tag": {barProxied}, allowed: {proxied}}},
 	"Alibaba Cloud, script check": {checksScripts, verdicts{
-		"": {noScripts}, "Fenced": {noFencing, noScripts}, "Strict": {noMarker, noScripts}, "BestEffort": {noScripts},
+		"": {noMarker, noScripts}, "BestEffort": {noScripts},
 	}},
 	"INFO denied": {profile{blocked: map[string]string{"INFO": "NOPERM User app has no permissions to run the 'info' command"}}, verdicts{
 		"": {barAnonymous}, "AllowUnidentified": {anonymous, mayEvict},
 		"Strict AllowUnidentified": {barSharded, anonymous, mayEvict}, allowedStrict: {anonymous, mayEvict},
 	}},
-	"no role": {profile{info: fields(likeRedis + "-role -connected_slaves -maxmemory_policy")}, verdicts{
-		"": {mayReplicate, mayEvict}, "Strict": {barMayEvict, mayReplicate},
-	}},
+	"no role": {profile{info: fields(likeRedis + "-role -connected_slaves -maxmemory_policy")}, verdicts{"": {barMayEvict, mayReplicate}}},
 }
 
 // combinations returns every combination of features, as arguments for config.
@@ -179,7 +179,7 @@ func TestAuditAgreesWithLockerIfCommandIsBlocked(t *testing.T) {
 			t.Parallel()
 			server := startServer(t)
 			var all string
-			for _, features := range []string{"", "Strict", "Fenced", "Fair", "BestEffort"} {
+			for _, features := range []string{"", "Fenced", "Fair", "BestEffort"} {
 				t.Run(cmp.Or(features, "plain"), func(t *testing.T) {
 					all += checkAgreement(t, startService(t, p, server), config(features))
 				})
@@ -204,7 +204,7 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	}
 	got := findings(report)
 	if initErr != nil && (report.QuorumMayVote || report.Nodes[0].NeedsMarker) {
-		t.Errorf("Init returned %v, but the audit found\n%s", initErr, got)
+		t.Errorf("InitUnused returned %v, but the audit found\n%s", initErr, got)
 	}
 	for _, f := range report.Findings {
 		if s.blocked["CONFIG"]+s.blocked["CONFIG GET"] != "" && (strings.Contains(f.Text, "CONFIG SET") || strings.Contains(f.Text, "rename-command")) {
@@ -216,6 +216,9 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 		if strings.Contains(f.Text, "put a hash tag") && !strings.Contains(f.Text, "stop all clients") {
 			t.Errorf("this finding renames keys under running clients: %v", f)
 		}
+		if !cfg.Strict && strings.Contains(strings.ToLower(f.Text), "strict") {
+			t.Errorf("this finding names Strict, which is not set: %v", f)
+		}
 		if demandsSetting(f.Text) {
 			t.Errorf("this finding does not name BestEffort: %v", f)
 		}
@@ -226,6 +229,9 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	lease, err := l.TryAcquire(t.Context(), "key")
 	if (err == nil) != report.QuorumMayVote {
 		t.Fatalf("TryAcquire returned %v, but the audit found\n%s", err, got)
+	}
+	if err != nil && !cfg.Strict && strings.Contains(strings.ToLower(err.Error()), "strict") {
+		t.Errorf("this error names Strict, which is not set: %v", err)
 	}
 	if err != nil && demandsSetting(err.Error()) {
 		t.Errorf("this error does not name BestEffort: %v", err)
@@ -261,10 +267,10 @@ const movingGuide = "docs/operations.md#moving-to-a-new-server"
 // changesServers matches advice that leads to a new endpoint.
 var changesServers = regexp.MustCompile(`another server|use a server|independent (master|server|node)|move to Redis|3 nodes tolerate`)
 
-// demandsSetting reports whether text asks for Strict or AllowUnidentified, and does not name
+// demandsSetting reports whether text asks for AllowUnidentified, and does not name
 // the alternative.
 func demandsSetting(text string) bool {
-	demands := strings.Contains(text, "set Config.Strict") || strings.Contains(text, "set Config.AllowUnidentified")
+	demands := strings.Contains(text, "set Config.AllowUnidentified")
 	return demands && !strings.Contains(text, "if a rare second holder does no harm, set Config.BestEffort")
 }
 
