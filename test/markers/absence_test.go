@@ -15,7 +15,7 @@ import (
 // connection and lock took.
 func cutOffThroughRestart(t *testing.T) (s *server, c *client, setup time.Duration, reconnect func()) {
 	s = startServer(t, redisproc.Options{})
-	initServers(t, long, s)
+	provision(t, long, s)
 	e := newEndpoint(s)
 	start := time.Now()
 	c = newClient(t, []redlock.Node{e.node()}, long)

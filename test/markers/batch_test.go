@@ -140,7 +140,7 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	t, ctx := r.t, r.t.Context()
 	r.victim.Do("flushall")
 	r.witness.Do("flushall")
-	initServers(t, long, r.victim, r.witness)
+	provision(t, long, r.victim, r.witness)
 	toVictim, toWitness := newProxy(t, r.victim), newProxy(t, r.witness)
 	if shape.overlap {
 		toVictim.Away(2 * time.Millisecond)
@@ -174,7 +174,7 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 		switch {
 		case faulted && !fault.reconnects:
 			return redisproc.DropRequest // fails the handshake of each new connection
-		case faulted:
+		case faulted, isPolicyRead(next):
 		case len(before) < at:
 			before = append(before, next)
 		case fault.inject != nil:
@@ -236,10 +236,13 @@ func isConfirmed(requests []redisproc.Request, key string, uncached bool) bool {
 	return i >= 0 && slices.ContainsFunc(requests[i:], func(r redisproc.Request) bool { return r.Name() == "pttl" && r.Mentions(markerKey) })
 }
 
+// names lists the commands in requests, without those that depend on the time.
 func names(requests []redisproc.Request) string {
 	var all []string
 	for _, r := range requests {
-		all = append(all, r.Name())
+		if !isPolicyRead(r) {
+			all = append(all, r.Name())
+		}
 	}
 	return strings.Join(all, " ")
 }
@@ -249,7 +252,7 @@ func names(requests []redisproc.Request) string {
 func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 2)
-	initServers(t, long, servers...)
+	provision(t, long, servers...)
 	toVictim, toWitness := newProxy(t, servers[0]), newProxy(t, servers[1])
 	var gate sync.RWMutex
 	c := newClient(t, []redlock.Node{gatedNode{Node: nodeAt(toVictim.Addr()), gate: &gate}, nodeAt(toWitness.Addr())}, long)
@@ -287,7 +290,7 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 func TestPTTLErrorRevokesGrants(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
-	initServers(t, long, s)
+	provision(t, long, s)
 	c := newClient(t, nodesOf(s), long)
 	c.waitConnected(s)
 	s.Do("acl", "setuser", "default", "-pttl")
@@ -295,47 +298,43 @@ func TestPTTLErrorRevokesGrants(t *testing.T) {
 	if !errors.Is(err, redlock.ErrNoQuorum) {
 		t.Errorf("got %v, want ErrNoQuorum", err)
 	}
-	if s.Calls("set") < 2 { // Init wrote once
+	if s.Calls("set") < 2 { // InitUnused wrote once
 		t.Error("the server did not run the acquire")
 	}
 }
 
-// With Strict, NOREPLICAS may mean that another server has become the master.
-func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
+// NOREPLICAS may mean that another server has become the master.
+func TestNoReplicasEndsConnection(t *testing.T) {
 	parallel(t)
-	for _, strict := range []bool{true, false} {
-		for _, call := range []string{"acquire", "fenced acquire", "extend", "release"} {
-			t.Run(fmt.Sprintf("%s/strict=%v", call, strict), func(t *testing.T) {
-				t.Parallel()
-				s, ctx, cfg := startServer(t, redisproc.Options{}), t.Context(), long
-				cfg.TTL, cfg.Fenced = cfg.MaxTTL/2, call == "fenced acquire" // an extension must write
-				initServers(t, cfg, s)
-				if !strict {
-					cfg = withoutStrict(cfg)
-				}
-				p := newProxy(t, s)
-				c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
-				lease := c.acquire("held")
-				s.Do("config", "set", "min-replicas-to-write", 1)
-				var err error
-				switch call {
-				case "extend":
-					err = lease.Extend(ctx, cfg.MaxTTL)
-				case "release":
-					err = lease.Release(ctx)
-				default:
-					_, err = c.TryAcquire(ctx, lockKey)
-				}
-				wantError(t, err, "NOREPLICAS")
+	skipIfOutdated(t)
+	for _, call := range []string{"acquire", "fenced acquire", "extend", "release"} {
+		t.Run(call, func(t *testing.T) {
+			t.Parallel()
+			s, ctx, cfg := startServer(t, redisproc.Options{}), t.Context(), long
+			cfg.TTL, cfg.Fenced = cfg.MaxTTL/2, call == "fenced acquire" // an extension must write
+			provision(t, cfg, s)
+			p := newProxy(t, s)
+			c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
+			lease := c.acquire("held")
+			s.Do("config", "set", "min-replicas-to-write", 1)
+			var err error
+			switch call {
+			case "extend":
+				err = lease.Extend(ctx, cfg.MaxTTL)
+			case "release":
+				err = lease.Release(ctx)
+			default:
+				_, err = c.TryAcquire(ctx, lockKey)
+			}
+			wantError(t, err, "NOREPLICAS")
 
-				s.Do("config", "set", "min-replicas-to-write", 0)
-				c.acquire("later")
-				requests := p.Recorded()
-				if reconnected := requests[len(requests)-1].Conn != requests[0].Conn; reconnected != strict {
-					t.Errorf("reconnected: got %v, want %v", reconnected, strict)
-				}
-				c.wantUndisturbed()
-			})
-		}
+			s.Do("config", "set", "min-replicas-to-write", 0)
+			c.acquire("later")
+			requests := p.Recorded()
+			if requests[len(requests)-1].Conn == requests[0].Conn {
+				t.Error("the client kept its connection")
+			}
+			c.wantUndisturbed()
+		})
 	}
 }

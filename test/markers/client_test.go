@@ -20,22 +20,20 @@ const (
 	shortQuarantine = 3 * time.Second // with a MaxTTL of shortTTL
 )
 
-// withTTL returns a Strict configuration whose TTL and MaxTTL are ttl.
+// withTTL returns a configuration whose TTL and MaxTTL are ttl.
 func withTTL(ttl time.Duration) redlock.Config {
-	return redlock.Config{Strict: true, TTL: ttl, MaxTTL: ttl, NodeTimeout: min(ttl/4, patience)}
+	return redlock.Config{TTL: ttl, MaxTTL: ttl, NodeTimeout: min(ttl/4, patience)}
 }
 
 var (
 	// short is for tests that wait for a lease or a quarantine to end.
 	short = withTTL(shortTTL)
-	// long is for the other tests. Nothing expires, and every server counts as new.
+	// long is for the other tests. Nothing expires.
 	long = withTTL(time.Hour)
 )
 
-// withoutStrict returns cfg without Strict. It sets DurableNodes, so that new
-// servers vote at once.
-func withoutStrict(cfg redlock.Config) redlock.Config {
-	cfg.Strict, cfg.DurableNodes = false, true
+func withBestEffort(cfg redlock.Config) redlock.Config {
+	cfg.BestEffort = true
 	return cfg
 }
 
@@ -44,14 +42,20 @@ func initServers(t *testing.T, cfg redlock.Config, servers ...*server) {
 	check(t, redlock.Init(t.Context(), nodesOf(servers...), cfg))
 }
 
-// provision runs Init and waits until the servers can vote. That takes a quarantine
-// period if the machine was so slow that they no longer counted as new.
-func provision(t *testing.T, cfg redlock.Config, servers ...*server) {
+// initAndWait runs Init, which is safe beside running clients, and waits until the servers can vote.
+func initAndWait(t *testing.T, cfg redlock.Config, servers ...*server) {
 	t.Helper()
 	initServers(t, cfg, servers...)
 	for _, s := range servers {
 		s.waitMarkerAge(s.marker().wait)
 	}
+}
+
+// provision lets unused servers vote at once.
+func provision(t *testing.T, cfg redlock.Config, servers ...*server) {
+	t.Helper()
+	cfg.Fenced = false // saves InitUnused's delay
+	initUnused(t, cfg, servers...)
 }
 
 // A client is a Locker that records its node and quarantine events.
@@ -65,6 +69,11 @@ type client struct {
 }
 
 func newClient(t *testing.T, nodes []redlock.Node, cfg redlock.Config) *client {
+	t.Helper()
+	return openClient(t, cfg, func(cfg redlock.Config) (*redlock.Locker, error) { return redlock.New(nodes, cfg) })
+}
+
+func openClient(t *testing.T, cfg redlock.Config, open func(redlock.Config) (*redlock.Locker, error)) *client {
 	t.Helper()
 	c := &client{t: t}
 	cfg.Trace = &redlock.Trace{
@@ -80,7 +89,7 @@ func newClient(t *testing.T, nodes []redlock.Node, cfg redlock.Config) *client {
 		},
 	}
 	var err error
-	c.Locker, err = redlock.New(nodes, cfg)
+	c.Locker, err = open(cfg)
 	check(t, err)
 	t.Cleanup(c.abort)
 	return c

@@ -2,7 +2,6 @@ package markers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -86,7 +85,7 @@ func TestDelayNeverQuarantines(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", distance), func(t *testing.T) {
 				t.Parallel()
 				s := startServer(t, redisproc.Options{})
-				initServers(t, long, s)
+				provision(t, long, s)
 				link, err := redisproc.NewProxy(s.Addr())
 				check(t, err)
 				t.Cleanup(link.Close)
@@ -110,7 +109,7 @@ func TestSmallClockStepQuarantines(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, redisproc.Options{SkewedClock: true})
-			initServers(t, long, s)
+			provision(t, long, s)
 			c := newClient(t, nodesOf(s), long)
 			c.waitConnected(s)
 			start := time.Now()
@@ -126,9 +125,7 @@ func TestSmallClockStepQuarantines(t *testing.T) {
 			case err == nil:
 				t.Skipf("inconclusive: the acquires took %v", took)
 			}
-			if q, ok := errors.AsType[*redlock.QuarantineError](votesOf(err)[0].Err); !ok || q.Cause != node.CauseClockJump {
-				t.Fatalf("got %v, want a quarantine for a clock jump", err)
-			}
+			c.wantQuarantined("after", node.CauseClockJump)
 		})
 	}
 }
@@ -139,7 +136,7 @@ func TestHarmlessClockStepIsIgnored(t *testing.T) {
 		t.Run(step.String(), func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, redisproc.Options{SkewedClock: true})
-			initServers(t, long, s)
+			provision(t, long, s)
 			c := newClient(t, nodesOf(s), long)
 			c.cycle(lockKey)
 			s.stepClock(step)
@@ -154,7 +151,7 @@ func TestHarmlessClockStepIsIgnored(t *testing.T) {
 func TestClockJumpIsNotWrittenToMarker(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{SkewedClock: true})
-	initServers(t, long, s)
+	provision(t, long, s)
 	before, c := s.marker(), newClient(t, nodesOf(s), long)
 	c.cycle(lockKey)
 	s.stepClock(10 * time.Minute)

@@ -1,10 +1,17 @@
 package markers
 
 import (
+	"cmp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -27,8 +34,8 @@ const (
 	smallerTTL = 3900 * time.Millisecond
 )
 
-// With Strict, each fault leaves one holder. The runs without Strict show that the
-// fault is real.
+// With the zero Config, each fault leaves one holder. With BestEffort it gives two, which
+// shows that the fault is real.
 func TestFaultLeavesOneHolder(t *testing.T) {
 	parallel(t)
 	var (
@@ -36,79 +43,114 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 		dataLoss  = byClient[causes]{causes{node.CauseDataLoss}, causes{node.CauseNewMarker}}
 		clockJump = byClient[causes]{causes{node.CauseClockJump}, causes{node.CauseClockJump}}
 		failover  = byClient[causes]{causes{node.CauseFailover}, causes{node.CauseFailover}}
-		one, two  = byClient[int]{1, 1}, byClient[int]{2, 2}
+		none      = byClient[causes]{}
+
+		lone    = []int{0}
+		lasting = []variant{{running: true, lasting: true}} // runs with -short too
+		fenced  = []variant{{fenced: true, running: true}, {fenced: true}}
 	)
 	for _, tc := range []struct {
 		scenario
-		holders byClient[int]    // without Strict
-		causes  byClient[causes] // with Strict
-		fenced  bool             // also run with Fenced
+		causes byClient[causes]
+		extra  []variant // besides those of every scenario
 	}{
-		{scenario: scenario{name: "no fault", keepsKey: true}, holders: one},
-		{scenario{name: "restart", fault: restartEmpty}, one, restart, true},
-		{scenario{name: "FLUSHALL", fault: command("flushall")}, two, dataLoss, true},
-		{scenario{name: "FLUSHDB", fault: command("flushdb")}, two, dataLoss, false},
-		{scenario{name: "SWAPDB", fault: command("swapdb", 0, 1)}, two, dataLoss, false},
+		// The victim loses the lock, although its uptime reveals no restart.
+		{scenario{name: "FLUSHALL", fault: command("flushall")}, dataLoss, slices.Concat(lasting, fenced)},
+		{scenario{name: "FLUSHALL on a lone server", listA: lone, listB: lone, fault: command("flushall")}, dataLoss, lasting},
+		{scenario{name: "FLUSHDB", fault: command("flushdb")}, dataLoss, nil},
+		{scenario{name: "FLUSHDB on a lone server", listA: lone, listB: lone, fault: command("flushdb")}, dataLoss, nil},
+		{scenario{name: "flush and RESETSTAT", fault: func(w *world) {
+			w.victim.Do("flushall")
+			w.victim.Do("config", "resetstat")
+			wantNoFlushInInfo(w)
+		}}, dataLoss, nil},
+		{scenario{name: "renamed flush", args: []string{"--rename-command", "flushall", "wipe"}, fault: command("wipe")}, dataLoss, nil},
+		{scenario{name: "flush behind INFO of another shard", spares: 1, setup: showInfoOfSpare, fault: func(w *world) {
+			w.victim.Do("flushall")
+			wantNoFlushInInfo(w)
+		}}, dataLoss, nil},
+		{scenario{name: "SWAPDB", fault: command("swapdb", 0, 1)}, dataLoss, nil},
+		{scenario{name: "eviction", refusal: evictionRefusal, fault: func(w *world) {
+			w.victim.enableEviction()
+			time.Sleep(policyInterval)
+			evictLock(w)
+		}}, none, nil},
+		{scenario{name: "keys deleted by pattern", fault: command("eval", "return redis.call('DEL', unpack(redis.call('KEYS', '*')))", 0)}, dataLoss, nil},
+		{scenario{name: "lagging replica promoted", listA: lone, listB: lone, spares: 1, setup: attachStaleReplica, fault: moveEndpoint}, failover, fenced},
+		{scenario{
+			name: "address moves to an old, empty server", listA: lone, listB: lone, spares: 1,
+			setup: func(w *world) { w.outliveQuarantine(w.servers[1], 0) }, fault: moveEndpoint,
+		}, byClient[causes]{causes{node.CauseFailover}, causes{node.CauseNewMarker}}, nil},
+		{scenario{name: "clock jumps 15s", skewed: true, fault: stepClock(15 * time.Second)}, clockJump, fenced},
+		// A running B sees a jump only if it reconnects before the correction.
+		{scenario{name: "restart with a slow clock that is corrected", skewed: true, fault: func(w *world) {
+			w.victim.stepClock(-time.Minute)
+			restartEmpty(w)
+			w.victim.stepClock(time.Minute)
+			poll.UntilWithBackoff(w.t, "an uptime of a minute", func() bool { return w.victim.uptime() >= time.Minute })
+		}}, byClient[causes]{causes{node.CauseRestart, node.CauseClockJump}, causes{node.CauseNewMarker}}, nil},
+
+		// Other faults, and clients whose settings differ.
+		{scenario{name: "no fault", keepsKey: true}, none, nil},
+		{scenario{name: "restart", fault: restartEmpty}, restart, slices.Concat(lasting, fenced)},
 		{scenario{name: "briefly a replica", spares: 1, fault: func(w *world) {
 			w.victim.Follow(w.servers[3].TestServer)
 			w.victim.promote()
-		}}, two, dataLoss, false},
-		// With Strict, A could not have used the victim.
-		{scenario: scenario{name: "eviction", laxA: true, setup: enableEviction, fault: evictLock, refusal: "set maxmemory-policy to noeviction"}, holders: two},
-		{scenario{name: "clock jumps 60s", skewed: true, fault: stepClock(time.Minute)}, two, clockJump, true},
+		}}, dataLoss, nil},
+		{scenario{name: "clock jumps 60s", skewed: true, fault: stepClock(time.Minute)}, clockJump, lasting},
 		// The step must expire the lock, and a longer delay could hide it.
 		{scenario{
 			name: "clock jumps 2s", skewed: true, ttlA: shortTTL, ttlB: shortTTL, window: 900 * time.Millisecond,
 			fault: stepClock(2 * time.Second),
-		}, two, clockJump, false},
+		}, clockJump, nil},
 		{scenario{name: "restart and clock jump", skewed: true, fault: func(w *world) {
 			restartEmpty(w)
-			if w.running {
+			if w.running && !w.bestEffort {
 				w.b.noticeRestart(w.victim)
 			}
 			w.victim.stepClock(time.Minute)
-		}}, byClient[int]{1, 2}, clockJump, false},
-		{scenario{name: "primary endpoint", listA: []int{0}, listB: []int{0}, spares: 1, setup: attachStaleReplica, fault: func(w *world) {
-			check(w.t, w.victim.Stop()) // keeps the port reserved until the endpoint has moved
-			w.servers[1].promote()
-			w.primary.target.Store(w.servers[1])
-			check(w.t, w.victim.Kill())
-			w.victim = w.servers[1]
-		}}, byClient[int]{1, 2}, failover, true},
+		}}, clockJump, nil},
 		// If B writes the marker first, A replaces it, which B takes for a data loss.
 		{scenario{name: "smaller MaxTTL", ttlA: largerTTL, ttlB: smallerTTL, reconnects: true, fault: func(w *world) {
 			restartEmpty(w)
-			w.a.noticeRestart(w.victim)
-		}}, two, byClient[causes]{causes{node.CauseRestart, node.CauseDataLoss}, causes{node.CauseRestart}}, false},
-		{scenario: scenario{name: "B lists 1", listB: []int{2}, keepsKey: true, shutOut: true, refusal: "set of 3 nodes, and this client lists 1"}, holders: two},
-		{scenario: scenario{name: "B lists 5", listB: []int{0, 1, 2, 3, 4}, keepsKey: true, shutOut: true, refusal: "set of 3 nodes, and this client lists 5"}, holders: two},
+			if !w.bestEffort {
+				w.a.noticeRestart(w.victim)
+			}
+		}}, byClient[causes]{causes{node.CauseRestart, node.CauseDataLoss}, causes{node.CauseRestart}}, nil},
+		{scenario{name: "B lists 1", listB: []int{2}, keepsKey: true, shutOut: true, refusal: "set of 3 nodes, and this client lists 1"}, none, nil},
+		{scenario{name: "B lists 5", listB: []int{0, 1, 2, 3, 4}, keepsKey: true, shutOut: true, refusal: "set of 3 nodes, and this client lists 5"}, none, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			variants := []variant{{strict: true, running: true}, {strict: true}, {running: true}, {}}
-			if tc.fenced {
-				variants = append(variants, variant{strict: true, fenced: true, running: true}, variant{strict: true, fenced: true})
-			}
-			if tc.fenced && tc.spares == 0 { // -short keeps the main faults
-				variants = append(variants, variant{strict: true, running: true, lasting: true})
-			}
-			for _, v := range variants {
+			for _, v := range append([]variant{{running: true}, {}, {bestEffort: true, running: true}, {bestEffort: true}}, tc.extra...) {
 				t.Run(v.String(), func(t *testing.T) {
 					if !v.lasting {
 						slow(t)
 					}
 					t.Parallel()
-					switch holders := tc.holders.of(v); {
-					case v.strict:
-						tc.run(t, v, 1, tc.causes.of(v)...)
-					case holders == 1 && !tc.keepsKey || tc.ttlB == smallerTTL:
-						tc.run(t, v, holders, node.CauseRestart)
-					default:
-						tc.run(t, v, holders)
+					if harmless := tc.keepsKey && !tc.shutOut; v.bestEffort && !harmless {
+						tc.run(t, v, 2)
+						return
 					}
+					tc.run(t, v, 1, tc.causes.of(v)...)
 				})
 			}
 		})
+	}
+}
+
+// showInfoOfSpare puts the victim behind a proxy that answers INFO from server 3.
+func showInfoOfSpare(w *world) {
+	w.primary.proxy = startInfoProxy(w.t, w.victim, w.servers[3])
+	check(w.t, redlock.InitUnused(w.t.Context(), append(nodesOf(w.servers[1:3]...), w.primary.node()), w.config(0)))
+}
+
+// wantNoFlushInInfo checks that the statistics that clients get for the victim show no flush.
+func wantNoFlushInInfo(w *world) {
+	c := redis.NewClient(&redis.Options{Addr: cmp.Or(w.primary.proxy, w.victim.Addr()), Protocol: 2, ReadTimeout: patience})
+	defer c.Close()
+	if stats, err := c.Info(w.t.Context(), "commandstats").Result(); err != nil || strings.Contains(stats, "flush") {
+		w.t.Fatalf("got %q, %v, want statistics without a flush", stats, err)
 	}
 }
 
@@ -119,7 +161,7 @@ func attachStaleReplica(w *world) {
 	replica.Follow(w.victim.TestServer)
 	replica.Do("config", "set", "masterauth", "wrong")
 	replica.Do("client", "kill", "type", "master")
-	if replica.Has(markerKey) != w.strict {
+	if replica.Has(markerKey) == w.bestEffort {
 		w.t.Fatal("the replica is not a copy of the victim")
 	}
 }
@@ -129,15 +171,18 @@ func attachStaleReplica(w *world) {
 func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 	slow(t)
 	parallel(t)
-	running, fresh := variant{strict: true, running: true}, variant{strict: true}
+	running, fresh := variant{running: true}, variant{}
 	for _, tc := range []struct {
 		scenario
 		variants []variant
 		causes   causes // of a quarantine that ends too soon
 	}{
 		{scenario{name: "DEL", fault: command("del", lockKey)}, []variant{running, fresh}, nil},
-		// Filling the memory takes dozens of commands, which can outlast scenarioTTL on a busy machine.
-		{scenario{name: "eviction enabled later", ttlA: lastingTTL, ttlB: lastingTTL, prepare: enableEviction, fault: evictLock}, []variant{running}, nil},
+		{scenario{name: "eviction enabled briefly", ttlA: lastingTTL, ttlB: lastingTTL, fault: func(w *world) {
+			w.victim.enableEviction()
+			evictLock(w)
+			w.victim.Do("config", "set", "maxmemory", 0)
+		}}, []variant{fresh}, nil},
 		{scenario{name: "clock jumps ahead and back", skewed: true, fault: func(w *world) {
 			w.victim.stepClock(time.Minute)
 			w.victim.Do("get", lockKey) // deletes the expired key
@@ -164,7 +209,7 @@ func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 func TestRestoredSnapshotQuarantines(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
-	initServers(t, long, s)
+	provision(t, long, s)
 	before := s.marker()
 	s.Do("save")
 	a := newClient(t, nodesOf(s), long)

@@ -3,7 +3,6 @@ package markers
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -28,56 +27,29 @@ func isMarkerWrite(r redisproc.Request) bool {
 	return r.Name() == "eval" && r.Mentions(markerKey) && r.Words[len(r.Words)-2] != ""
 }
 
-func TestInitLetsNewNodesVoteAtOnce(t *testing.T) {
+// Servers that have just lost a lock in a restart look like new ones.
+func TestInitNeverSkipsQuarantine(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 3)
-	check(t, redlock.Init(t.Context(), nodesOf(servers...), redlock.Config{MaxTTL: time.Hour})) // Strict is implied
-	c := newClient(t, nodesOf(servers...), long)
-	lease, err := c.TryAcquire(t.Context(), lockKey)
-	check(t, err)
-	if left := lease.Remaining(); left < 50*time.Minute {
-		t.Errorf("the lease has %v left, want nearly an hour", left)
+	provision(t, long, servers...)
+	holder := newClient(t, nodesOf(servers...), long)
+	holder.acquire(lockKey)
+	for _, s := range servers {
+		check(t, s.Stop())
 	}
-	c.waitConnected(servers...)
-	c.wantUndisturbed()
-}
-
-// One node that may have had locks makes Init quarantine all that get a marker.
-func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
-	parallel(t)
-	for _, tc := range []struct {
-		name   string
-		cfg    redlock.Config
-		skewed bool
-		use    func(*testing.T, *server)
-	}{
-		{"marker", long, false, func(t *testing.T, s *server) { initServers(t, long, s, startServer(t, redisproc.Options{})) }},
-		{"uptime", withTTL(shortestTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
-		{"negative uptime", long, true, func(t *testing.T, s *server) {
-			s.stepClock(-time.Hour)
-			poll.UntilWithBackoff(t, "a negative uptime", func() bool { return strings.HasPrefix(s.Info("server", "uptime_in_seconds"), "-") })
-		}},
-		{"replication ID", long, false, func(t *testing.T, s *server) {
-			s.Follow(startServer(t, redisproc.Options{}).TestServer)
-			s.promote()
-		}},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			used := startServer(t, redisproc.Options{SkewedClock: tc.skewed})
-			tc.use(t, used)
-			servers := append(startServers(t, 2), used)
-			initServers(t, tc.cfg, servers...)
-			for i, s := range servers[:2] {
-				if wait := s.marker().wait; wait <= tc.cfg.MaxTTL {
-					t.Errorf("server %d: the marker waits for %v, want more than MaxTTL", i, wait)
-				}
-			}
-			if tc.cfg.MaxTTL == long.MaxTTL {
-				newClient(t, nodesOf(servers...), long).waitQuarantine(servers[0], node.CauseRestart)
-			}
-		})
+	holder.abort() // so that only Init writes markers
+	for _, s := range servers {
+		check(t, s.Kill())
+		s.restart(redisproc.Wipe)
 	}
+	wantEmpty(t, servers...)
+	initServers(t, long, servers...)
+	for i, s := range servers {
+		if wait := s.marker().wait; wait <= long.MaxTTL {
+			t.Errorf("server %d: the marker waits for %v, want more than MaxTTL", i, wait)
+		}
+	}
+	newClient(t, nodesOf(servers...), long).wantQuarantined(lockKey, node.CauseRestart)
 }
 
 func TestInitNeedsEveryNode(t *testing.T) {
@@ -117,8 +89,8 @@ func TestInitWritesNothingIfNodeIsRefused(t *testing.T) {
 			s.Follow(startServer(t, redisproc.Options{}).TestServer)
 			return s.Addr()
 		}},
-		{"eviction", "set maxmemory-policy to noeviction", func(_ *testing.T, s, _ *server) string {
-			enableEviction(&world{victim: s})
+		{"eviction", evictionRefusal, func(_ *testing.T, s, _ *server) string {
+			s.enableEviction()
 			return s.Addr()
 		}},
 		{"same server", "it is the same server as", func(t *testing.T, _, other *server) string { return newProxy(t, other).Addr() }},
@@ -212,14 +184,15 @@ func TestConcurrentInitsWriteOnce(t *testing.T) {
 	}
 	inits.Wait()
 	for i, s := range servers {
-		if writes, wait := s.Calls("set"), s.marker().wait; writes != 1 || wait != 0 {
-			t.Errorf("server %d: got %d writes and a wait of %v, want 1 and 0", i, writes, wait)
+		if writes, wait := s.Calls("set"), s.marker().wait; writes != 1 || wait == 0 {
+			t.Errorf("server %d: got %d writes and a wait of %v, want 1 and a quarantine", i, writes, wait)
 		}
 	}
 }
 
 func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
 	parallel(t)
+	skipIfOutdated(t)
 	servers := startServers(t, 3)
 	servers[2].Do("config", "set", "min-replicas-to-write", 1)
 	wantError(t, redlock.Init(t.Context(), nodesOf(servers...), long), servers[2].Addr(), "NOREPLICAS", "restore the node's replicas")

@@ -69,7 +69,7 @@ func TestLongestQuarantineWinsAfterFlush(t *testing.T) {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, redisproc.Options{})
-			initServers(t, long, s)
+			provision(t, long, s)
 			clients := make([]*client, 4)
 			p := newProxy(t, s)
 			if order == "concurrent" {
@@ -148,7 +148,7 @@ func TestForeignMarkerIsRefusedAndKept(t *testing.T) {
 func TestMarkerWithoutTTLIsReplaced(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
-	initServers(t, long, s)
+	provision(t, long, s)
 	before, c := s.marker(), newClient(t, nodesOf(s), long)
 	c.cycle(lockKey)
 	s.Do("persist", markerKey)
@@ -161,7 +161,7 @@ func TestMarkerWithoutTTLIsReplaced(t *testing.T) {
 func TestAuditWritesNothing(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 4) // a Locker would store an even count
-	initServers(t, long, servers[:3]...)
+	provision(t, long, servers[:3]...)
 	servers[1].restart(redisproc.Keep)
 	servers[2].Do("persist", markerKey)
 	state := func(s *server) string {
@@ -187,24 +187,33 @@ func TestAuditWritesNothing(t *testing.T) {
 	}
 }
 
-func TestOldServerIsRefused(t *testing.T) {
+func TestOldServerIsRefusedOnlyWithStrictOrReplicas(t *testing.T) {
 	if !serverBefore(t, 6, 2, 7) {
 		t.Skip("needs a server older than Redis 6.2.7")
 	}
-	const message = "Config.Strict needs 6.2.7 or later: upgrade the server"
-	s := startServer(t, redisproc.Options{})
-	wantError(t, redlock.Init(t.Context(), nodesOf(s), long), message)
-	c := newClient(t, nodesOf(s), long)
-	c.wantRefused(s, message)
-	_, err := c.TryAcquire(t.Context(), lockKey)
-	wantError(t, err, message)
-	report, err := redlock.Audit(t.Context(), nodesOf(s), long)
-	check(t, err)
-	if report.Voters != 0 || !strings.Contains(fmt.Sprint(report.Findings), "6.2.7") {
-		t.Errorf("Audit: got %d voters and the findings %v, want none and the required version", report.Voters, report.Findings)
+	s, strict := startServer(t, redisproc.Options{}), long
+	strict.Strict = true
+	wantRefused := func(cfg redlock.Config, message string) {
+		t.Helper()
+		wantError(t, redlock.Init(t.Context(), nodesOf(s), cfg), message)
+		c := newClient(t, nodesOf(s), cfg)
+		defer c.abort()
+		c.wantRefused(s, message)
+		_, err := c.TryAcquire(t.Context(), lockKey)
+		wantError(t, err, message)
+		report, err := redlock.Audit(t.Context(), nodesOf(s), cfg)
+		check(t, err)
+		if report.Voters != 0 || !strings.Contains(fmt.Sprint(report.Findings), message) {
+			t.Errorf("Audit: got %d voters and the findings %v, want none and the required version", report.Voters, report.Findings)
+		}
+		wantEmpty(t, s)
 	}
-	wantEmpty(t, s)
-	newClient(t, nodesOf(s), withoutStrict(long)).cycle(lockKey)
+	wantRefused(strict, "Config.Strict needs 6.2.7 or later: upgrade the server")
+	s.Do("config", "set", "min-replicas-to-write", 1)
+	wantRefused(long, "with min-replicas-to-write needs 6.2.7 or later: upgrade the server")
+	s.Do("config", "set", "min-replicas-to-write", 0)
+	provision(t, long, s)
+	newClient(t, nodesOf(s), long).cycle(lockKey)
 }
 
 func TestOtherMaxTTLIsReported(t *testing.T) {

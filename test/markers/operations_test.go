@@ -41,7 +41,7 @@ func TestDocumentedACLSuffices(t *testing.T) {
 				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr(), Username: "locker", Password: "password", DialTimeout: patience}))
 			}
 			for _, n := range nodes { // so that the client has to store its count
-				check(t, redlock.Init(ctx, []redlock.Node{n}, cfg))
+				check(t, redlock.InitUnused(ctx, []redlock.Node{n}, cfg))
 			}
 			c := newClient(t, nodes, cfg)
 			lease, err := c.TryAcquire(ctx, lockKey)
@@ -95,26 +95,26 @@ func TestQuarantineStartsAtFirstContact(t *testing.T) {
 	}
 }
 
-func TestMixedFleet(t *testing.T) {
+func TestDefaultAndBestEffortExcludeEachOther(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 3)
-	initServers(t, long, servers...)
-	strict, old := newClient(t, nodesOf(servers...), long), newClient(t, nodesOf(servers...), withoutStrict(long))
-	strict.waitConnected(servers...)
-	old.waitConnected(servers...)
-	strict.acquire("a")
-	old.acquire("b")
+	provision(t, long, servers...)
+	safe, lax := newClient(t, nodesOf(servers...), long), newClient(t, nodesOf(servers...), withBestEffort(long))
+	safe.waitConnected(servers...)
+	lax.waitConnected(servers...)
+	safe.acquire("a")
+	lax.acquire("b")
 	for _, s := range servers { // otherwise the other client's attempt could reach a node first
 		poll.UntilWithBackoff(t, "the last grants", func() bool { return s.Has("a") && s.Has("b") })
 	}
-	old.wantHeld("a")
-	strict.wantHeld("b")
+	lax.wantHeld("a")
+	safe.wantHeld("b")
 
 	for _, s := range servers {
 		s.Do("flushall")
 	}
-	strict.wantQuarantined("b", node.CauseDataLoss)
-	old.acquire("a") // it stays unprotected
+	safe.wantQuarantined("b", node.CauseDataLoss)
+	lax.acquire("a") // it stays unprotected
 }
 
 func TestPrefixesAreIndependent(t *testing.T) {
@@ -122,8 +122,8 @@ func TestPrefixesAreIndependent(t *testing.T) {
 	servers := startServers(t, 3)
 	one, three := long, withTTL(2*time.Hour)
 	one.KeyPrefix, three.KeyPrefix = "one:", "three:"
-	initServers(t, one, servers[0])
-	initServers(t, three, servers...)
+	provision(t, one, servers[0])
+	provision(t, three, servers...)
 	a, b := newClient(t, nodesOf(servers[0]), one), newClient(t, nodesOf(servers...), three)
 	b.waitConnected(servers...)
 	a.acquire(lockKey)
@@ -146,7 +146,7 @@ func TestResizingCausesNoOutage(t *testing.T) {
 	id := servers[0].marker().id
 	previous := newClient(t, nodesOf(servers[:3]...), short)
 	for _, n := range []int{4, 5, 4, 3} {
-		provision(t, short, servers[:n]...)
+		initAndWait(t, short, servers[:n]...)
 		next := newClient(t, nodesOf(servers[:n]...), short)
 		next.waitConnected(servers[:n]...)
 		for _, pair := range [][2]*client{{previous, next}, {next, previous}} {
@@ -170,7 +170,7 @@ func TestResizingCausesNoOutage(t *testing.T) {
 func TestEvenNodeCountIsStored(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 5)
-	initServers(t, long, servers[:3]...)
+	provision(t, long, servers[:3]...)
 	newClient(t, nodesOf(servers...), long).wantRefused(servers[0], "set of 3 nodes, and this client lists 5")
 	three := newClient(t, nodesOf(servers[:3]...), long)
 	three.waitConnected(servers[:3]...)
@@ -194,7 +194,7 @@ func TestReplacingDeadNodeCausesNoOutage(t *testing.T) {
 	old.cycle(lockKey)
 
 	replaced := []*server{servers[0], servers[1], servers[3]}
-	provision(t, short, replaced...)
+	initAndWait(t, short, replaced...)
 	c := newClient(t, nodesOf(replaced...), short)
 	c.waitConnected(replaced...)
 	old.cycle(lockKey)
@@ -231,7 +231,7 @@ func TestAttachingReplicaCausesNoOutage(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 2)
 	master := servers[0]
-	initServers(t, long, master)
+	provision(t, long, master)
 	running := newClient(t, nodesOf(master), long)
 	running.cycle(lockKey)
 	before := master.Info("replication", "master_replid")
@@ -254,7 +254,7 @@ func TestDurableNodes(t *testing.T) {
 	// restart crashes a durable server on which a client holds a lock.
 	restart := func(t *testing.T, data redisproc.Data) (*server, *client) {
 		s := startServer(t, redisproc.Options{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
-		initServers(t, cfg, s)
+		provision(t, cfg, s)
 		running := newClient(t, nodesOf(s), cfg)
 		running.acquire(lockKey)
 		check(t, s.Kill())
@@ -307,25 +307,30 @@ func TestDeletingMarkersAllowsAnyNodeCount(t *testing.T) {
 	}
 }
 
-func TestNoMarkerWithoutStrict(t *testing.T) {
+func TestBestEffortWritesNoMarker(t *testing.T) {
 	parallel(t)
-	servers, mini := startServers(t, 2), miniredis.RunT(t)
-	cfg := withoutStrict(long)
+	s := startServer(t, redisproc.Options{})
+	newClient(t, nodesOf(s), withBestEffort(long)).cycle(lockKey)
+	wantEmpty(t, s)
+}
+
+func TestAllowUnidentifiedOmitsMarkerOnlyWithoutRunID(t *testing.T) {
+	parallel(t)
+	s, mini, cfg := startServer(t, redisproc.Options{}), miniredis.RunT(t), long
 	cfg.AllowUnidentified = true
-	for _, n := range []redlock.Node{nodeAt(servers[0].Addr()), nodeAt(servers[1].Addr()), nodeAt(mini.Addr())} {
-		c := newClient(t, []redlock.Node{n}, cfg)
-		lease := c.acquire(lockKey)
-		check(t, errors.Join(lease.Extend(t.Context(), time.Hour), lease.Release(t.Context())))
-		c.cycle(markerKey) // the name is not reserved
-		c.wantUndisturbed()
-	}
-	wantEmpty(t, servers...)
+	newClient(t, nodesOf(s), cfg).wantQuarantined(lockKey, node.CauseRestart)
+	s.marker()
+
+	c := newClient(t, []redlock.Node{nodeAt(mini.Addr())}, cfg)
+	lease := c.acquire(lockKey)
+	check(t, errors.Join(lease.Extend(t.Context(), time.Hour), lease.Release(t.Context())))
+	c.wantUndisturbed()
 	if keys := mini.Keys(); len(keys) > 0 {
 		t.Errorf("miniredis has the keys %q, want none", keys)
 	}
 }
 
-func TestStrictRejectsMarkerName(t *testing.T) {
+func TestMarkerNameIsReserved(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
 	if _, err := newClient(t, nodesOf(s), long).TryAcquire(t.Context(), markerKey); !errors.Is(err, redlock.ErrInvalid) {

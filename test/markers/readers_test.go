@@ -12,18 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// forEachFairConfig runs test with and without Strict, on three servers that can vote.
+// forEachFairConfig runs test with and without Fenced, on three servers that can vote.
 func forEachFairConfig(t *testing.T, test func(*testing.T, redlock.Config, []*server)) {
 	slow(t)
 	parallel(t)
-	for name, strict := range map[string]bool{"Strict": true, "Fenced": false} {
+	for name, fenced := range map[string]bool{"default": false, "Fenced": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg, servers := short, startServers(t, 3)
-			cfg.Fair, cfg.Strict, cfg.Fenced = true, strict, !strict
-			if strict {
-				provision(t, cfg, servers...)
-			}
+			cfg.Fair, cfg.Fenced = true, fenced
+			provision(t, cfg, servers...)
 			newClient(t, nodesOf(servers...), cfg).waitVoters(len(servers))
 			test(t, cfg, servers)
 		})
@@ -37,10 +35,10 @@ func TestWriterOutwaitsReaderWhoseNodesLostIt(t *testing.T) {
 		reader, err := newClient(t, nodesOf(servers...), cfg).AcquireShared(t.Context(), "k")
 		check(t, err)
 		for _, s := range servers[:2] {
-			if cfg.Strict {
-				s.Do("flushall")
-			} else {
+			if cfg.Fenced {
 				s.restart(redisproc.Wipe)
+			} else {
+				s.Do("flushall")
 			}
 		}
 		writer.acquire("k")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -29,37 +28,37 @@ const (
 // lets client B try the same lock. Server 0 is the victim of the fault.
 type scenario struct {
 	name         string
-	spares       int   // servers that neither client lists
-	listA, listB []int // each client's servers; if nil, 0, 1 and 2
-	skewed       bool  // the victim's clock can be stepped
+	spares       int      // servers that neither client lists
+	listA, listB []int    // each client's servers; if nil, 0, 1 and 2
+	skewed       bool     // the victim's clock can be stepped
+	args         []string // extra arguments for the victim
 
 	ttlA, ttlB time.Duration // each client's TTL and MaxTTL; if zero, scenarioTTL
-	laxA       bool          // A does not set Strict even if B does
 	reconnects bool          // A can open new connections after it has the lock
 
 	// window, if not zero, is how soon after the fault B must try for the fault to
 	// be visible. A run that misses it, or the end of A's lease, may be skipped.
 	window time.Duration
 
-	setup    func(*world) // runs after Init, before the clients start
-	prepare  func(*world) // runs just before A acquires
+	setup    func(*world) // runs after provisioning, before the clients start
 	fault    func(*world)
 	keepsKey bool // the fault does not delete the lock from the victim
 
-	refusal string // with Strict, B refuses the victim with this message
-	shutOut bool   // with Strict, B refuses so many nodes that it never gets the lock
+	refusal string // without BestEffort, B refuses the victim with this message
+	shutOut bool   // without BestEffort, B refuses so many nodes that it never gets the lock
 }
 
-// A variant selects the clients of a scenario.
+// A variant selects the clients of a scenario. With the zero variant and scenarioTTL, they set
+// only TTL and MaxTTL.
 type variant struct {
-	strict  bool
-	fenced  bool
-	running bool // B is connected before the fault, instead of starting after it
-	lasting bool // A's lease outlasts the run, which ends when B reports a quarantine
+	bestEffort bool
+	fenced     bool
+	running    bool // B is connected before the fault, instead of starting after it
+	lasting    bool // A's lease outlasts the run, which ends when B reports a quarantine
 }
 
 func (v variant) String() string {
-	name := map[bool]string{true: "strict", false: "default"}[v.strict]
+	name := map[bool]string{true: "best-effort", false: "default"}[v.bestEffort]
 	if v.fenced {
 		name += ",fenced"
 	}
@@ -110,7 +109,7 @@ func (s scenario) checkReports(w *world, got outcome, causes []node.QuarantineCa
 		}
 		w.b.waitQuarantine(w.servers[0], cause)
 	}
-	if w.strict && s.refusal != "" {
+	if !w.bestEffort && s.refusal != "" {
 		wantError(w.t, got.refused, s.refusal)
 	}
 }
@@ -126,29 +125,32 @@ func (w *world) config(ttl time.Duration) redlock.Config {
 	if w.lasting {
 		ttl = lastingTTL
 	}
-	cfg := withTTL(cmp.Or(ttl, scenarioTTL))
-	cfg.Strict, cfg.Fenced = w.strict, w.fenced
-	// B's attempts can take a whole NodeTimeout. Those that time out are followed by more.
-	cfg.NodeTimeout = min(cfg.NodeTimeout, short.NodeTimeout)
+	ttl = cmp.Or(ttl, scenarioTTL)
+	cfg := redlock.Config{TTL: ttl, MaxTTL: ttl, BestEffort: w.bestEffort, Fenced: w.fenced}
+	if ttl < scenarioTTL { // the default would be too short for a busy machine
+		cfg.NodeTimeout = short.NodeTimeout
+	}
 	return cfg
+}
+
+// outliveQuarantine waits until s has been up for longer than the quarantine for ttl, which is
+// MaxTTL plus the drift, rounded up to seconds, plus one second.
+func (w *world) outliveQuarantine(s *server, ttl time.Duration) {
+	if !w.bestEffort {
+		s.waitUptime(w.config(ttl).MaxTTL.Truncate(time.Second) + 2*time.Second)
+	}
 }
 
 // start starts the servers and waits until a new client would count their votes.
 func (s scenario) start(t *testing.T, v variant) *world {
 	w := &world{variant: v, t: t}
-	for i := range slices.Max(slices.Concat(orThree(s.listA), orThree(s.listB))) + 1 + s.spares {
-		w.servers = append(w.servers, startServer(t, redisproc.Options{SkewedClock: s.skewed && i == 0}))
-	}
+	w.servers = append(w.servers, startServer(t, redisproc.Options{SkewedClock: s.skewed, Args: s.args}))
+	w.servers = append(w.servers, startServers(t, slices.Max(slices.Concat(orThree(s.listA), orThree(s.listB)))+s.spares)...)
 	w.victim, w.primary = w.servers[0], newEndpoint(w.servers[0])
-	if v.strict {
-		provision(t, w.config(s.ttlA), w.servers[:len(orThree(s.listA))]...)
-	}
-	// A new client takes any new marker on a young server for a restart.
-	if !v.strict || !v.running {
-		// A quarantine is MaxTTL plus the drift, rounded up to seconds, plus one second.
-		age := w.config(s.ttlA).MaxTTL.Truncate(time.Second) + 2*time.Second
+	provision(t, w.config(s.ttlA), w.servers[:len(orThree(s.listA))]...)
+	if !v.running { // a new client takes any new marker on a young server for a restart
 		for _, server := range w.servers {
-			server.waitUptime(age)
+			w.outliveQuarantine(server, s.ttlA)
 		}
 	}
 	if s.setup != nil {
@@ -175,16 +177,15 @@ func (s scenario) startA(w *world) (endpoints []*endpoint) {
 	var nodes []redlock.Node
 	for n, i := range orThree(s.listA) {
 		e := newEndpoint(w.servers[i])
+		if i == 0 {
+			e.proxy = w.primary.proxy
+		}
 		if n > len(orThree(s.listA))/2 {
 			e.target.Store(nil)
 		}
 		endpoints, nodes = append(endpoints, e), append(nodes, e.node())
 	}
-	cfg := w.config(s.ttlA)
-	if w.strict && s.laxA {
-		cfg = withoutStrict(cfg)
-	}
-	w.a = newClient(w.t, nodes, cfg)
+	w.a = newClient(w.t, nodes, w.config(s.ttlA))
 	return endpoints
 }
 
@@ -192,7 +193,7 @@ func (s scenario) startA(w *world) (endpoints []*endpoint) {
 // reports a quarantine. inTime reports whether B tried soon enough for the outcome
 // to be meaningful.
 func (s scenario) play(w *world) (got outcome, inTime bool) {
-	t, shutOut := w.t, w.strict && s.shutOut
+	t, shutOut := w.t, !w.bestEffort && s.shutOut
 	endpoints := s.startA(w)
 	w.a.cycle("warm-up A")
 	if w.running {
@@ -200,12 +201,9 @@ func (s scenario) play(w *world) (got outcome, inTime bool) {
 		if !shutOut {
 			w.b.cycle("warm-up B")
 		}
-		if !w.strict || s.refusal == "" && s.listB == nil {
+		if w.bestEffort || s.listB == nil {
 			w.b.waitVoters(len(orThree(s.listB)))
 		}
-	}
-	if s.prepare != nil {
-		s.prepare(w)
 	}
 	first := w.a.acquire(lockKey)
 	for _, e := range endpoints {
@@ -273,17 +271,24 @@ func stepClock(by time.Duration) func(*world) { return func(w *world) { w.victim
 
 func restartEmpty(w *world) { w.victim.restart(redisproc.Wipe) }
 
-func enableEviction(w *world) {
-	w.victim.Do("config", "set", "maxmemory-policy", "volatile-ttl")
-	w.victim.Do("config", "set", "maxmemory", "4mb")
+// moveEndpoint kills the victim, and gives its name to server 1.
+func moveEndpoint(w *world) {
+	check(w.t, w.victim.Stop()) // keeps the port reserved until the endpoint has moved
+	w.servers[1].promote()
+	w.primary.target.Store(w.servers[1])
+	check(w.t, w.victim.Kill())
+	w.victim = w.servers[1]
 }
 
 // evictLock fills the victim's memory until it evicts the lock. The marker has the
 // longest TTL, so it stays.
 func evictLock(w *world) {
-	filler := strings.Repeat("x", 200<<10)
-	for i := 0; i < 200 && (w.victim.Has(lockKey) || w.victim.Info("stats", "evicted_keys") == "0"); i++ {
-		w.victim.Do("set", i, filler, "ex", 3600)
+	const fill = "redis.call('SETRANGE', KEYS[1], 8000000, 'x') redis.call('EXPIRE', KEYS[1], 3600)"
+	poll.UntilWithBackoff(w.t, "an eviction", func() bool {
+		w.victim.Do("eval", fill, 1, "filler")
+		return !w.victim.Has("filler") && !w.victim.Has(lockKey)
+	})
+	if w.victim.Info("stats", "evicted_keys") == "0" || !w.bestEffort && !w.victim.Has(markerKey) {
+		w.t.Fatal("the victim evicted nothing, or its marker too")
 	}
-	w.victim.Do("config", "set", "maxmemory", "64mb")
 }

@@ -1,10 +1,13 @@
 package markers
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -16,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/proto"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
@@ -63,13 +67,19 @@ func serverBefore(t *testing.T, version ...int) bool {
 	return slices.Compare(v, version) < 0
 }
 
-// parallel marks t as parallel, or skips it if no server supports Strict.
+// parallel marks t as parallel, or skips it if there is no server.
 func parallel(t *testing.T) {
 	t.Helper()
-	if serverBefore(t, 6, 2, 7) {
-		t.Skip("Config.Strict needs Redis 6.2.7 or later")
-	}
+	redisproc.Require(t)
 	t.Parallel()
+}
+
+// skipIfOutdated skips t if the server is too old for a Cluster or min-replicas-to-write.
+func skipIfOutdated(t *testing.T) {
+	t.Helper()
+	if serverBefore(t, 6, 2, 7) {
+		t.Skip("needs Redis 6.2.7 or later")
+	}
 }
 
 func slow(t *testing.T) {
@@ -106,19 +116,26 @@ func startServers(t *testing.T, n int) []*server {
 	return servers
 }
 
+func (s *server) uptime() time.Duration {
+	s.t.Helper()
+	seconds, err := strconv.Atoi(s.Info("server", "uptime_in_seconds"))
+	check(s.t, err)
+	return time.Duration(seconds) * time.Second
+}
+
 func (s *server) waitUptime(d time.Duration) {
 	s.t.Helper()
-	for {
-		seconds, err := strconv.Atoi(s.Info("server", "uptime_in_seconds"))
-		check(s.t, err)
-		if time.Duration(seconds)*time.Second >= d {
-			return
-		}
-		time.Sleep(max(200*time.Millisecond, d-time.Duration(seconds+1)*time.Second))
+	for up := s.uptime(); up < d; up = s.uptime() {
+		time.Sleep(max(200*time.Millisecond, d-up-time.Second))
 	}
 }
 
 func (s *server) promote() { s.Do("replicaof", "no", "one") }
+
+func (s *server) enableEviction() {
+	s.Do("config", "set", "maxmemory-policy", "volatile-ttl")
+	s.Do("config", "set", "maxmemory", "4mb")
+}
 
 func (s *server) restart(data redisproc.Data) {
 	s.t.Helper()
@@ -189,6 +206,60 @@ func waitRequest(t *testing.T, p *redisproc.Proxy, key string) {
 	})
 }
 
+// isPolicyRead reports whether r is the INFO that a client adds to a batch once a second.
+func isPolicyRead(r redisproc.Request) bool { return r.Name() == "info" && r.Mentions("memory") }
+
+// startInfoProxy returns the address of a proxy that sends INFO to other, and all other
+// commands to s.
+func startInfoProxy(t *testing.T, s, other *server) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	var work sync.WaitGroup
+	t.Cleanup(func() { listener.Close(); work.Wait() })
+	work.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			work.Go(func() { relay(t.Context(), conn, s, other) })
+		}
+	})
+	return listener.Addr().String()
+}
+
+// relay serves one client of startInfoProxy until a connection fails or ctx is done.
+func relay(ctx context.Context, client net.Conn, s, other *server) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { client.Close() })
+	conns, replies := map[*server]net.Conn{}, map[*server]*bufio.Reader{}
+	for _, to := range []*server{s, other} {
+		conn, err := net.Dial("tcp", to.Addr())
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		conns[to], replies[to] = conn, bufio.NewReader(conn)
+	}
+	for requests := bufio.NewReader(client); ; {
+		request, err := proto.Read(requests)
+		if err != nil {
+			return
+		}
+		to := s
+		if words, _ := proto.ReadStrings(request); strings.EqualFold(words[0], "info") {
+			to = other
+		}
+		io.WriteString(conns[to], request)
+		reply, err := proto.Read(replies[to])
+		if err != nil {
+			return
+		}
+		io.WriteString(client, reply)
+	}
+}
+
 func nodeAt(addr string) redlock.Node {
 	return redlock.Redis(&redis.Options{Addr: addr, DialTimeout: patience})
 }
@@ -205,6 +276,7 @@ func nodesOf(servers ...*server) (nodes []redlock.Node) {
 type endpoint struct {
 	name   string
 	target atomic.Pointer[server] // if nil, new connections fail
+	proxy  string                 // if not empty, the address through which the target is reached
 }
 
 var errUnreachable = errors.New("endpoint is unreachable")
@@ -221,7 +293,7 @@ func (e *endpoint) node() redlock.Node {
 		if s == nil {
 			return nil, errUnreachable
 		}
-		return new(net.Dialer).DialContext(ctx, network, s.Addr())
+		return new(net.Dialer).DialContext(ctx, network, cmp.Or(e.proxy, s.Addr()))
 	}
 	return redlock.Redis(&redis.Options{Addr: e.name, Dialer: dial, DialTimeout: patience})
 }

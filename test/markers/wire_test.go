@@ -15,10 +15,14 @@ import (
 // variable matches the arguments that change between runs, or with a script's text.
 var variable = regexp.MustCompile(`(?s)^--.*|^[0-9a-f]{40}$|^\d{16}$|^go-redis\(.*|^\d+\.\d+\.\d+.*|[0-9a-f]{8}-[0-9a-f-]{27}`)
 
-// format returns one line for each request, with "_" for variable arguments.
+// format returns one line for each request, with "_" for variable arguments. It omits
+// the requests that depend on the time.
 func format(requests []redisproc.Request) string {
 	var b strings.Builder
 	for _, r := range requests {
+		if isPolicyRead(r) {
+			continue
+		}
 		for i, word := range r.Words {
 			if i > 0 {
 				b.WriteByte(' ')
@@ -41,7 +45,6 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 		b.WriteString("# " + name + "\n" + format(p.Recorded()))
 		p.Record()
 	}
-	cfg.Fenced = true
 	c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
 	poll.UntilWithBackoff(t, "a connection", func() bool { return c.connections(p.Addr()) > 0 })
 	step("handshake", nil)
@@ -62,11 +65,7 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	step("take over", err)
 	if idle {
 		// Make no call: behind an unanswered health check, it could cause a nudge.
-		commands := 1
-		if cfg.Strict {
-			commands = 2
-		}
-		poll.UntilWithBackoff(t, "a health check", func() bool { return len(p.Recorded()) >= commands })
+		poll.UntilWithBackoff(t, "a health check", func() bool { return strings.Count(format(p.Recorded()), "\n") >= 2 })
 		step("idle", nil)
 	} else {
 		_, err = c.Audit(ctx)
@@ -75,8 +74,6 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	return b.String()
 }
 
-// In these transcripts, only a Locker with Strict sends the lines that start with
-// a plus sign.
 const (
 	sessionCommands = `# handshake
 hello 2
@@ -84,19 +81,19 @@ client setinfo LIB-NAME _
 client setinfo LIB-VER _
 client id
 info
-+eval _ 1 quorumlock:marker "" "" 0
+eval _ 1 quorumlock:marker "" "" 0
 # acquire
 set a _ nx px 3600000 get
-+pttl quorumlock:marker
+pttl quorumlock:marker
 # fenced acquire
 eval _ 2 b b:fence:{b} _ 3600000 _ 86400000
-+pttl quorumlock:marker
+pttl quorumlock:marker
 # extend, script not cached
 eval _ 1 a _ 3600000
-+pttl quorumlock:marker
+pttl quorumlock:marker
 # fenced extend
 evalsha _ 2 b b:fence:{b} _ 3600000 86400000
-+pttl quorumlock:marker
+pttl quorumlock:marker
 # inspect
 get a
 pttl a
@@ -107,22 +104,22 @@ eval _ 1 a _
 evalsha _ 1 b _
 # take over
 evalsha _ 2 c c:fence:{c} _ 3600000 _ 86400000
-+pttl quorumlock:marker
+pttl quorumlock:marker
 eval _ 2 c c:fence:{c} _ 3600000 _ 86400000
-+pttl quorumlock:marker
+pttl quorumlock:marker
 `
 	auditCommands = `# audit
 hello 2
 client id
 info
-+eval _ 1 quorumlock:marker "" "" 0
+eval _ 1 quorumlock:marker "" "" 0
 info
 config get appendonly
 config get appendfsync
 config get no-appendfsync-on-rewrite
 config get save
-+config get min-replicas-max-lag
-+config get cluster-node-timeout
+config get min-replicas-max-lag
+config get cluster-node-timeout
 time
 time
 time
@@ -145,40 +142,32 @@ eval _ 2 audit:_ audit:_:queue:{audit:_} "" "" 4 token 1000 1 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1000 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 4 next 1000 token 1000
-+eval _ 1 audit:_ "" 3 "" token 1000
+eval _ 1 audit:_ "" 3 "" token 1000
 `
 	idleCommands = `# idle
 info replication
-+pttl quorumlock:marker
+pttl quorumlock:marker
 `
 )
 
-var strictLine = regexp.MustCompile(`(?m)^\+(.*\n)`)
-
-// Without Strict, a Locker must keep sending the commands that it sent before the
-// option existed. Strict adds one PTTL to each batch that can grant.
+// The marker costs one PTTL in each batch that can grant.
 func TestCommandsSent(t *testing.T) {
 	parallel(t)
 	if serverBefore(t, 7, 0, 0) {
 		t.Skip("needs Redis 7") // on older servers, an acquire takes two commands
 	}
-	for name, tc := range map[string]struct{ strict, idle bool }{
-		"default": {}, "default, idle": {idle: true}, "strict": {strict: true}, "strict, idle": {true, true},
-	} {
+	for name, idle := range map[string]bool{"audit": false, "idle": true} {
 		t.Run(name, func(t *testing.T) {
 			want := sessionCommands + auditCommands
-			if tc.idle {
+			if idle {
 				slow(t)
 				want = sessionCommands + idleCommands
 			}
 			t.Parallel()
-			s, cfg, extra := startServer(t, redisproc.Options{}), withoutStrict(long), ""
-			if tc.strict {
-				cfg, extra = long, "$1"
-				initServers(t, cfg, s)
-			}
-			want = strictLine.ReplaceAllString(want, extra)
-			if got := recordSession(t, s, cfg, tc.idle); got != want {
+			s, cfg := startServer(t, redisproc.Options{}), long
+			cfg.Fenced = true
+			provision(t, cfg, s)
+			if got := recordSession(t, s, cfg, idle); got != want {
 				t.Errorf("got commands\n%s\nwant\n%s", got, want)
 			}
 		})
