@@ -26,8 +26,7 @@ const usage = `orders is an example order service that uses every layer of quoru
         -locks URL,URL,URL  independent Redis masters for locks; a
                             redis+sentinel:// or redis+cluster:// URL is one node,
                             or three with the Cluster option shards=3
-        -strict             quarantine lock nodes after a flush, failover or clock
-                            jump; required for Sentinel and Cluster
+        -strict             reject lock nodes older than Redis 6.2.7
         -records URL        one Redis server for idempotency records, or
                             "postgres"
         -partner URL        payment provider

@@ -36,7 +36,7 @@ func TestHandlerTellsFailuresApart(t *testing.T) {
 				if tt.down {
 					nodes[0].Down()
 				}
-				handler := newHandler(nodes.Locker(t, redlock.Config{Strict: true}), func(ctx context.Context, lease *redlock.Lease) error {
+				handler := newHandler(nodes.Locker(t, redlock.Config{}), func(ctx context.Context, lease *redlock.Lease) error {
 					if tt.lose {
 						nodes.Lose(lease.Key())
 					}
@@ -73,7 +73,7 @@ func TestScheduleRunsEachMinuteOnceThroughOutageAndShutdown(t *testing.T) {
 		var hosts sync.WaitGroup
 		for _, at := range []time.Duration{5 * time.Second, 45 * time.Second} {
 			sleepUntil(at)
-			locker := nodes.Locker(t, redlock.Config{Strict: true})
+			locker := nodes.Locker(t, redlock.Config{})
 			hosts.Go(func() { runSchedule(ctx, locker, work) })
 		}
 

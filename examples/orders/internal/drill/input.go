@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/examples/orders/internal/local"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
@@ -106,14 +107,17 @@ func badInput(s *stage) {
 }
 
 // memoryLock shows that per-process locks oversell. It simulates them by giving
-// each instance a private Redis node.
+// each instance private lock nodes.
 func memoryLock(s *stage) {
 	s.exec(unconstrained)
 	s.stock(42, 1)
 	s.strict()
 	var answers []<-chan response
-	for n, node := range s.Locks {
-		i := s.start("-without", "constraint,fence", "-locks", "redis://"+node.Addr().String(), "-at", "inserted", "-do", "stop")
+	for n := range 3 {
+		private, err := local.New(s.ctx, s.DSN)
+		must(err)
+		defer private.Close()
+		i := s.start("-without", "constraint,fence", "-locks", private.LockURLs(), "-at", "inserted", "-do", "stop")
 		answers = append(answers, s.async(func() response { return s.orderWithRetry(i, fmt.Sprintf("u%d", n), "req-001", one) }))
 		s.reached(i)
 	}

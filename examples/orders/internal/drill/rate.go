@@ -33,7 +33,9 @@ func rate(s *stage) {
 			defer server.Close()
 			urls = append(urls, "redis://"+server.Addr())
 		}
-		s.flags = append(s.flags, "-locks", strings.Join(urls[:3], ","), "-records", urls[3])
+		locks := strings.Join(urls[:3], ",")
+		must(local.SkipQuarantine(s.ctx, locks))
+		s.flags = append(s.flags, "-locks", locks, "-records", urls[3])
 	}
 	s.logf("%d orders from %d clients on 3 instances; %s", rateOrders, rateClients, nodes)
 	product := int64(0)
@@ -69,7 +71,7 @@ func rate(s *stage) {
 // measure places the orders and returns a summary of throughput and latency.
 // Latency includes retries.
 func (s *stage) measure(among []*local.Instance, after int64, products int) string {
-	// The first order waits out the quarantine of newly started nodes.
+	// The first order opens the connections, and is not measured.
 	s.orderUntilFinal(among, "first", fmt.Sprint(after), fmt.Sprintf(`{"productId":%d,"quantity":1}`, after+1))
 	transport := &http.Transport{MaxIdleConnsPerHost: rateClients}
 	defer transport.CloseIdleConnections()

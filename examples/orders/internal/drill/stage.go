@@ -127,7 +127,7 @@ func (s *stage) open(dsn string) {
 	}
 	s.exec("CREATE SCHEMA " + s.schema)
 	s.exec(shop.Statement("schema"))
-	s.World, err = local.New(within(dsn, s.schema))
+	s.World, err = local.New(s.ctx, within(dsn, s.schema))
 	must(err)
 }
 
@@ -266,7 +266,7 @@ func (s *stage) count(name string, value any) (n int) {
 // redis returns a new client for addr. The caller must close it.
 func (s *stage) redis(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
 
-// leftovers returns the Redis keys that have no TTL or an excessive one.
+// leftovers returns the Redis keys that have no TTL or an excessive one. The marker key is permanent.
 func (s *stage) leftovers() (left []string) {
 	for _, node := range append(s.Locks[:len(s.Locks):len(s.Locks)], s.Records) {
 		c := s.redis(node.Addr().String())
@@ -277,7 +277,8 @@ func (s *stage) leftovers() (left []string) {
 			ends, err := c.PTTL(s.ctx, key).Result()
 			must(err)
 			lock := strings.HasPrefix(key, "lock:stock:") && !strings.Contains(key, ":fence")
-			if ends == -1 || lock && ends > 5*time.Second || ends > 25*time.Hour {
+			excessive := lock && ends > 5*time.Second || ends > 25*time.Hour
+			if ends == -1 || excessive && key != "lock:quorumlock:marker" {
 				left = append(left, fmt.Sprintf("%s (TTL %v)", key, ends))
 			}
 		}

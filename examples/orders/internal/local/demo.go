@@ -46,11 +46,7 @@ const (
 )
 
 func newDemo(url string, world *World, supervisor *supervisor) (*demo, error) {
-	var addrs []string
-	for _, node := range world.Locks {
-		addrs = append(addrs, "redis://"+node.Addr().String())
-	}
-	locker, err := redlock.Dial(addrs, redlock.Config{KeyPrefix: "lock:", Fenced: true, TTL: 3 * time.Second, MaxTTL: 6 * time.Second})
+	locker, err := redlock.Dial([]string{world.LockURLs()}, redlock.Config{KeyPrefix: "lock:", Fenced: true, TTL: 3 * time.Second, MaxTTL: 6 * time.Second})
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	fmt.Fprintf(out, "PostgreSQL  %s\n", db.From)
-	world, err := New(db.DSN)
+	world, err := New(ctx, db.DSN)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/embedded"
 	"github.com/quorumlock/quorumlock/examples/orders/internal/partner"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // A World holds the dependencies that the shop's instances share.
@@ -27,18 +28,19 @@ type World struct {
 
 // New starts three lock nodes, a Redis server for idempotency records and a
 // payment provider. The caller must close the World.
-func New(dsn string) (*World, error) {
+func New(ctx context.Context, dsn string) (*World, error) {
 	w := &World{DSN: dsn, Partner: &partner.Partner{}}
 	for range 4 {
-		// Report a long uptime to skip the restart quarantine. This is safe
-		// because a new node cannot have lost any locks.
-		node, err := embedded.Start(embedded.Options{Uptime: 24 * time.Hour})
+		node, err := embedded.Start(embedded.Options{})
 		if err != nil {
 			return nil, errors.Join(err, w.Close())
 		}
 		w.Locks = append(w.Locks, node)
 	}
 	w.Records, w.Locks = w.Locks[3], w.Locks[:3]
+	if err := SkipQuarantine(ctx, w.LockURLs()); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
@@ -47,6 +49,16 @@ func New(dsn string) (*World, error) {
 	w.pay = &http.Server{Handler: w.Partner, ReadHeaderTimeout: 5 * time.Second}
 	go w.pay.Serve(listener) // stopped by Close
 	return w, nil
+}
+
+// SkipQuarantine lets the shop use the lock nodes at urls at once. The caller must have just
+// created them: on servers that have lost a lock, this would allow a second holder.
+func SkipQuarantine(ctx context.Context, urls string) error {
+	nodes, err := redlock.ParseNodes(urls)
+	if err != nil {
+		return err
+	}
+	return redlock.InitUnused(ctx, nodes, redlock.Config{KeyPrefix: "lock:"})
 }
 
 // Close stops the payment provider and the Redis servers.
@@ -63,15 +75,20 @@ func (w *World) Close() error {
 	return errors.Join(errs...)
 }
 
-// Flags returns the "orders serve" flags that connect an instance to w.
-func (w *World) Flags() []string {
+// LockURLs returns the URLs of the lock nodes, separated by commas.
+func (w *World) LockURLs() string {
 	var locks []string
 	for _, node := range w.Locks {
 		locks = append(locks, "redis://"+node.Addr().String())
 	}
+	return strings.Join(locks, ",")
+}
+
+// Flags returns the "orders serve" flags that connect an instance to w.
+func (w *World) Flags() []string {
 	return []string{
 		"-listen", "127.0.0.1:0", "-db", w.DSN, "-partner", w.url,
-		"-locks", strings.Join(locks, ","), "-records", "redis://" + w.Records.Addr().String(),
+		"-locks", w.LockURLs(), "-records", "redis://" + w.Records.Addr().String(),
 	}
 }
 

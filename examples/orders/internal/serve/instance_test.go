@@ -118,7 +118,7 @@ func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instanc
 // default lock nodes. parts is used as [Hooks.Parts].
 func startWithLocks(t *testing.T, n int, dsn, locks string, parts func(*Parts), flags ...string) []*instance {
 	t.Helper()
-	world, err := local.New(dsn)
+	world, err := local.New(t.Context(), dsn)
 	if err != nil {
 		t.Fatal(err)
 	}

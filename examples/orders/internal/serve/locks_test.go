@@ -26,12 +26,12 @@ func TestLockConfigFollowsKindOfNodes(t *testing.T) {
 	for _, test := range []struct{ flags, want string }{
 		{"-locks " + plain, "lock: 6s false"},
 		{"-strict -locks " + plain, "lock: 6s true"},
-		{"-strict -locks " + sentinel, "lock: 30s true"},
-		{"-strict -locks " + plain + "," + sentinel, "lock: 30s true"},
-		{"-strict -locks " + cluster, "{lock}: 30s true"},
-		{"-strict -locks " + cluster + "?shards=3", "lock: 30s true"},
-		{"-strict -locks " + plain + "," + cluster, "-locks mixes a Cluster"},
-		{"-strict -locks " + cluster + "," + sentinel, "-locks mixes a Cluster"},
+		{"-locks " + sentinel, "lock: 30s false"},
+		{"-locks " + plain + "," + sentinel, "lock: 30s false"},
+		{"-locks " + cluster, "{lock}: 30s false"},
+		{"-locks " + cluster + "?shards=3", "lock: 30s false"},
+		{"-locks " + plain + "," + cluster, "-locks mixes a Cluster"},
+		{"-locks " + cluster + "," + sentinel, "-locks mixes a Cluster"},
 	} {
 		s, err := Parse(strings.Fields("-db postgres://h/shop -partner http://h -records postgres "+test.flags), nil)
 		got := fmt.Sprint(err)
@@ -46,7 +46,7 @@ func TestLockConfigFollowsKindOfNodes(t *testing.T) {
 }
 
 func TestShopSurvivesSentinelFailover(t *testing.T) {
-	requireStrictServer(t)
+	requireFailoverServer(t)
 	t.Parallel()
 	group, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{DownAfter: 2 * time.Second})
 	if err != nil {
@@ -58,7 +58,7 @@ func TestShopSurvivesSentinelFailover(t *testing.T) {
 }
 
 func TestShopSurvivesClusterFailover(t *testing.T) {
-	requireStrictServer(t)
+	requireFailoverServer(t)
 	t.Parallel()
 	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{NodeTimeout: 2 * time.Second})
 	if err != nil {
@@ -69,8 +69,8 @@ func TestShopSurvivesClusterFailover(t *testing.T) {
 	testFailover(t, url, "{lock}:", func() (*redisproc.Server, error) { return cluster.Master(t.Context(), "{lock}:") })
 }
 
-// requireStrictServer skips a slow test, or one that the server is too old for.
-func requireStrictServer(t *testing.T) {
+// requireFailoverServer skips a slow test, or one that the server is too old for.
+func requireFailoverServer(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("slow")
@@ -84,7 +84,7 @@ func requireStrictServer(t *testing.T) {
 	admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 	defer admin.Close()
 	if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.0.") {
-		t.Skip("Config.Strict needs Redis 6.2.7 or later")
+		t.Skip("Sentinel and Cluster need Redis 6.2.7 or later")
 	}
 }
 
@@ -93,7 +93,7 @@ func requireStrictServer(t *testing.T) {
 func testFailover(t *testing.T, url, prefix string, findMaster func() (*redisproc.Server, error)) {
 	dsn := server.DSN(newDatabase(t))
 	shorten := func(p *Parts) { p.Locks.MaxTTL = maxTTL }
-	all := startWithLocks(t, 2, dsn, url, shorten, "-strict", "-redis-down", "refuse", "-records", "postgres")
+	all := startWithLocks(t, 2, dsn, url, shorten, "-redis-down", "refuse", "-records", "postgres")
 	if err := local.Stock(t.Context(), dsn, 42, 10, 1999); err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestDoubleClickDuringQuarantine(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				var handlers []http.Handler
 				for range test.instances {
-					locker := httpguard.Quorum(nodes.Locker(t, redlock.Config{Strict: true}))
+					locker := httpguard.Quorum(nodes.Locker(t, redlock.Config{}))
 					handlers = append(handlers, guard(t, locker, test.requireLock, func() { time.Sleep(2 * time.Second) }))
 				}
 				doubleClick := func() []int {

@@ -33,8 +33,6 @@ func TestParseErrorNamesInvalidFlag(t *testing.T) {
 		{"-records", "mysql", "redis://"},
 		{"-records", "redis+sentinel://:secret@s:1?master_name=m", "one Redis server"},
 		{"-records", "redis://:secret@n:1?addr=n:2", "one Redis server"},
-		{"-locks", "redis://a:1,redis+sentinel://:secret@s:1?master_name=m", "URL 2 of 2 is a Sentinel group or a Cluster: add -strict"},
-		{"-locks", "redis+cluster://:secret@n:1", "add -strict"},
 		{"-partner", "pay.example.com", "https://"},
 		{"-redis-down", "panic", "refuse"},
 		{"-lock-ttl", "1h", "6s"},
