@@ -20,12 +20,10 @@ import (
 // that allows for a busy machine.
 const serverTTL = 20 * time.Second
 
-// serverConfig sets DurableNodes to skip the quarantine of newly started servers.
-// These tests never restart them.
-var serverConfig = redlock.Config{TTL: 30 * time.Second, NodeTimeout: serverTTL / 4, DurableNodes: true}
+var serverConfig = redlock.Config{TTL: 30 * time.Second, NodeTimeout: serverTTL / 4}
 
-// quorumOf starts three Redis servers and returns them with a Locker that uses
-// them.
+// quorumOf starts three Redis servers and returns them with a Locker that can use
+// them at once.
 func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 	t.Helper()
 	redisproc.Require(t)
@@ -39,6 +37,9 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 		t.Cleanup(func() { s.Close() })
 		servers = append(servers, s)
 		nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute}))
+	}
+	if err := redlock.InitUnused(t.Context(), nodes, serverConfig); err != nil {
+		t.Fatal(err)
 	}
 	locker, err := redlock.New(nodes, serverConfig)
 	if err != nil {

@@ -25,13 +25,30 @@ type grantingNode string
 
 func (w grantingNode) String() string { return string(w) }
 func (w grantingNode) Connect(context.Context, time.Duration) (node.Conn, error) {
-	return grantingConn(w), nil
+	return grantingConn{string(w), time.Now()}, nil
 }
 
-type grantingConn string
+type grantingConn struct {
+	runID  string
+	marked time.Time
+}
+
+// markerID is the ID and initial TTL of a grantingConn's marker.
+const markerID int64 = 1 << 42
+
+func (w grantingConn) markerTTL() int64 { return markerID - time.Since(w.marked).Milliseconds() }
+
+// SwapMarker reports the marker of five nodes without a quarantine.
+func (w grantingConn) SwapMarker(context.Context, string, string, node.Marker) (node.Marker, error) {
+	return node.Marker{Value: fmt.Sprintf("1 %d %s - 0 5", markerID, w.runID), TTL: w.markerTTL()}, nil
+}
+
+func (w grantingConn) SendAndProbe(ctx context.Context, batch []*node.Op, _ string) (int64, error) {
+	return w.markerTTL(), w.Send(ctx, batch)
+}
 
 func (w grantingConn) Peer() node.Peer {
-	return node.Peer{ID: 1, RunID: string(w), Uptime: time.Hour}
+	return node.Peer{ID: 1, RunID: w.runID, Uptime: time.Hour}
 }
 func (w grantingConn) Gather()                           { runtime.Gosched() }
 func (w grantingConn) Kill(context.Context, int64) error { return nil }
@@ -52,9 +69,9 @@ func locker(t testing.TB, trace *redlock.Trace) *redlock.Locker {
 	t.Helper()
 	var nodes []redlock.Node
 	for i := range 5 {
-		nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
+		nodes = append(nodes, grantingNode(fmt.Sprint("node", i)))
 	}
-	l, err := redlock.New(nodes, redlock.Config{DurableNodes: true, Trace: trace})
+	l, err := redlock.New(nodes, redlock.Config{Trace: trace})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 func TestQuarantinesAreCountedByNodeAndCause(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, nodes := newFixture(t, shop), redlocktest.NewNodes(3)
-		locker := nodes.Locker(t, redlock.Config{Strict: true, Trace: w.Lock()})
+		locker := nodes.Locker(t, redlock.Config{Trace: w.Lock()})
 		expect := func(node, cause string, count int) {
 			t.Helper()
 			synctest.Wait()

@@ -19,14 +19,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// expectExcluded requires that a Strict Locker on n alone is reported as having no
+// expectExcluded requires that a Locker on n alone is reported as having no
 // quorum, in the readiness probe with the given reason, and in the metrics.
 func expectExcluded(t *testing.T, n redlock.Node, reason string) {
 	t.Helper()
 	w := newFixture(t, shop)
 	connected := make(chan struct{}, 1)
 	l, err := redlock.New([]redlock.Node{n}, redlock.Config{
-		Strict: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second,
+		TTL: 20 * time.Second, NodeTimeout: 5 * time.Second,
 		Trace: redlock.Join(w.Lock(), &redlock.Trace{Node: func(redlock.NodeEvent) {
 			select {
 			case connected <- struct{}{}:
@@ -68,15 +68,15 @@ func expectExcluded(t *testing.T, n redlock.Node, reason string) {
 	}
 }
 
-func TestWatchReportsOutdatedServer(t *testing.T) {
+func TestWatchReportsOutdatedClusterMember(t *testing.T) {
 	t.Parallel()
-	s := respfake.New(respfake.Options{})
+	s := respfake.New(respfake.Options{Cluster: true})
 	t.Cleanup(s.Close)
 	s.SetInfo("redis_version", "6.0.16")
 	expectExcluded(t, redlock.Redis(&redis.Options{Addr: "127.0.0.1:6379", Dialer: s.Dialer(), DialTimeout: time.Minute}), "6.2.7 or later")
 }
 
-func TestWatchReportsStrictExclusions(t *testing.T) {
+func TestWatchReportsExclusions(t *testing.T) {
 	redisproc.Require(t)
 	t.Parallel()
 	const marker, id = "quorumlock:marker", int64(1) << 42
@@ -97,9 +97,6 @@ func TestWatchReportsStrictExclusions(t *testing.T) {
 			defer s.Close()
 			admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 			defer admin.Close()
-			if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.0.") {
-				t.Skip("Config.Strict needs Redis 6.2.7 or later")
-			}
 			if err := admin.Do(t.Context(), test.setup...).Err(); err != nil {
 				t.Fatal(err)
 			}
@@ -118,8 +115,8 @@ func TestShardsHaveTheirOwnSeries(t *testing.T) {
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
 	defer client.Close()
 	w, nodes := newFixture(t, shop), redlock.FromShards(client)
-	cfg := redlock.Config{Strict: true, TTL: time.Minute, MaxTTL: time.Hour, NodeTimeout: 10 * time.Second, Trace: w.Lock()}
-	if err := redlock.Init(t.Context(), nodes, cfg); err != nil {
+	cfg := redlock.Config{TTL: time.Minute, MaxTTL: time.Hour, NodeTimeout: 10 * time.Second, Trace: w.Lock()}
+	if err := redlock.InitUnused(t.Context(), nodes, cfg); err != nil {
 		t.Fatal(err)
 	}
 	l, err := redlock.New(nodes, cfg)

@@ -26,11 +26,14 @@ func TestWatchIsReadyWithQuorum(t *testing.T) {
 		for _, addr := range []string{"10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"} {
 			s := respfake.New(respfake.Options{})
 			t.Cleanup(s.Close)
-			s.SetInfo("uptime_in_seconds", "1000000")
 			servers = append(servers, s)
 			nodes = append(nodes, redlock.Redis(&redis.Options{Addr: addr, Dialer: s.Dialer()}))
 		}
-		l, err := redlock.New(nodes, redlock.Config{DurableNodes: true})
+		cfg := redlock.Config{DurableNodes: true}
+		if err := redlock.InitUnused(t.Context(), nodes, cfg); err != nil {
+			t.Fatal(err)
+		}
+		l, err := redlock.New(nodes, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -40,9 +40,8 @@
 //		}
 //	}
 //
-// Use 409 only for a final answer, like "sold out". With
-// redlock.Config.Strict, this handler responds with 503 until the first quarantine
-// of new servers has ended.
+// Use 409 only for a final answer, like "sold out". This handler responds with 503
+// until the first quarantine of a new key prefix has ended.
 //
 // A crash loses the function of AfterCommit. For an event that must be published,
 // insert a row into an outbox table through Tx, and let a worker send it; see
