@@ -165,7 +165,10 @@ func TestGocronRecipeLogsWrongPassword(t *testing.T) {
 	if err := admin.ConfigSet(t.Context(), "requirepass", "right").Err(); err != nil {
 		t.Fatal(err)
 	}
-	logged := startSchedule(t, dial(t, []string{"redis://:wrong@" + server.Addr()}, redlock.Config{}))
+	locker, err := redlock.Dial([]string{"redis://:wrong@" + server.Addr()}, redlock.Config{TTL: ttl, NodeTimeout: nodeTimeout})
+	must(t, err)
+	closeAtEnd(t, locker)
+	logged := startSchedule(t, locker)
 	if line := <-logged; !strings.Contains(line, "WRONGPASS") || !strings.Contains(line, server.Addr()) {
 		t.Errorf("logged %q, want the node and WRONGPASS", line)
 	}

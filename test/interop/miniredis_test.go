@@ -163,15 +163,18 @@ func TestLookupOnMiniredisOnlyQueuesClusterSlots(t *testing.T) {
 	forEachClient(t, func(t *testing.T, open func(*miniredis.Miniredis) *redlock.Locker) {
 		server := miniredis.RunT(t)
 		var latest sync.Map // the command of each connection
+		// With a run_id, that client would need a marker, which miniredis cannot keep.
+		identifies := !strings.HasSuffix(t.Name(), "/AllowUnidentified")
 		server.Server().SetPreHook(func(peer *miniserver.Peer, name string, _ ...string) bool {
 			previous, _ := latest.Swap(peer, name)
 			if name == "CLUSTER" && previous != "MULTI" {
 				t.Errorf("CLUSTER follows %s, want MULTI", previous)
 			}
-			if name == "INFO" { // of a server that is not in cluster mode
+			answers := name == "INFO" && identifies
+			if answers { // as a server that is not in cluster mode
 				peer.WriteBulk("run_id:abc\r\nrole:master\r\nuptime_in_seconds:9999\r\n")
 			}
-			return name == "INFO"
+			return answers
 		})
 		acquire(t, open(server), "k")
 	})
@@ -199,8 +202,10 @@ func TestLockingOnMiniredisResumesAfterFailedHandshake(t *testing.T) {
 	})
 }
 
+// The hook reports a run_id without the fields of a process, as a proxy does. Neither refusal
+// applies to a server without a run_id.
 func TestMiniredisHookAnswersInfo(t *testing.T) {
-	for _, lenient := range []bool{false, true} {
+	for lenient, refusal := range map[bool]string{false: "is behind a proxy", true: "may spread keys over several shards"} {
 		server := miniredis.RunT(t)
 		server.Server().SetPreHook(func(peer *miniserver.Peer, name string, sections ...string) bool {
 			switch {
@@ -216,10 +221,10 @@ func TestMiniredisHookAnswersInfo(t *testing.T) {
 		locker, err := redlock.Dial([]string{server.Addr()}, redlock.Config{AllowUnidentified: lenient, MaxTTL: time.Hour})
 		must(t, err)
 		closeAtEnd(t, locker)
-		poll.Until(t, "the hook's uptime causes a quarantine", func() bool {
+		poll.Until(t, "the hook's run_id causes a refusal", func() bool {
 			_, err := locker.TryAcquire(t.Context(), "k")
 			wantError(t, err, redlock.ErrNoQuorum)
-			return strings.Contains(err.Error(), "quarantine")
+			return strings.Contains(err.Error(), refusal)
 		})
 	}
 }

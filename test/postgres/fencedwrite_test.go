@@ -37,7 +37,7 @@ func updateStock(ctx context.Context, locker *redlock.Locker, db *sql.DB, produc
 }
 
 // fencedWriteConfig has a long TTL, so that no renewal notices a lost lock during a test.
-var fencedWriteConfig = redlock.Config{KeyPrefix: "lock:", Strict: true, Fenced: true, TTL: time.Hour, MaxTTL: time.Hour}
+var fencedWriteConfig = redlock.Config{KeyPrefix: "lock:", Fenced: true, TTL: time.Hour, MaxTTL: time.Hour}
 
 // documentedStock returns a database with the manual's tables and ten items of product 42.
 func documentedStock(t *testing.T) *sql.DB {

@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// masters describes the nodes of a Strict Locker.
+// masters describes the nodes of a Locker.
 type masters struct {
 	Addrs []string
 	TTL   time.Duration
@@ -31,9 +31,6 @@ func startMasters(t *testing.T, ttl time.Duration) *masters {
 		m.servers = append(m.servers, server)
 		m.Addrs = append(m.Addrs, server.Addr())
 	}
-	if redisproc.MajorVersion(t) < 7 {
-		t.Skip("needs Redis 7") // an older server may not support Strict
-	}
 	nodes, err := redlock.ParseNodes(m.Addrs...)
 	must(t, err)
 	must(t, redlock.InitUnused(t.Context(), nodes, m.config()))
@@ -41,7 +38,7 @@ func startMasters(t *testing.T, ttl time.Duration) *masters {
 }
 
 func (m *masters) config() redlock.Config {
-	return redlock.Config{KeyPrefix: "lock:", Strict: true, TTL: m.TTL, MaxTTL: m.TTL, NodeTimeout: m.TTL / 5}
+	return redlock.Config{KeyPrefix: "lock:", TTL: m.TTL, MaxTTL: m.TTL, NodeTimeout: m.TTL / 5}
 }
 
 func (m *masters) locker(t *testing.T) *redlock.Locker {

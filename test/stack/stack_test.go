@@ -129,35 +129,36 @@ func testDuplicatesRunOnce(t *testing.T, d *deployment, kind requestKind) {
 	}
 }
 
-// oneCounterPerProduct is the number of keys on each node once every product
+// lastingKeys is the number of keys on each node once every product
 // has been locked there.
-var oneCounterPerProduct = [3]int64{products, products, products}
+// lastingKeys counts the keys that stay on each node: a fence counter per product, and the marker.
+var lastingKeys = [3]int64{products + 1, products + 1, products + 1}
 
 func testDistinctRequestsLeaveNoKeys(t *testing.T, d *deployment) {
 	// A lease needs only two nodes, so one round may not reach the third.
 	before, round := [3]int64{}, 0
-	for ; before != oneCounterPerProduct && round < 20; round++ {
+	for ; before != lastingKeys && round < 20; round++ {
 		d.orderDistinct(t, fmt.Sprint("warm-up-", round, "-"), products)
-		poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
+		poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyLastingKeys(t) })
 		before = d.keyCounts(t)
 	}
 	d.orderDistinct(t, "distinct-", distinctRequests)
-	poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
-	if after := d.keyCounts(t); after != before || after != oneCounterPerProduct {
-		t.Errorf("the nodes had %v keys before and %v after, want %v", before, after, oneCounterPerProduct)
+	poll.UntilWithBackoff(t, "all locks are released", func() bool { return d.hasOnlyLastingKeys(t) })
+	if after := d.keyCounts(t); after != before || after != lastingKeys {
+		t.Errorf("the nodes had %v keys before and %v after, want %v", before, after, lastingKeys)
 	}
 	if n := d.countOrders(t, `"distinct-%`); n != distinctRequests {
 		t.Errorf("got %d orders, want %d", n, distinctRequests)
 	}
 }
 
-// hasOnlyCounters reports whether the nodes hold only fence counters.
-func (d *deployment) hasOnlyCounters(t *testing.T) bool {
+// hasOnlyLastingKeys reports whether the nodes hold only fence counters.
+func (d *deployment) hasOnlyLastingKeys(t *testing.T) bool {
 	for _, node := range d.nodes {
 		keys, err := node.Keys(t.Context(), "*").Result()
 		must(t, err)
 		for _, key := range keys {
-			if !strings.Contains(key, ":fence") {
+			if !strings.Contains(key, ":fence") && key != "quorumlock:marker" {
 				return false
 			}
 		}
@@ -225,8 +226,8 @@ func testShutdownFinishesRequests(t *testing.T, d *deployment) {
 	for _, in := range d.instances {
 		must(t, in.process.Wait())
 	}
-	if counts := d.keyCounts(t); counts != oneCounterPerProduct {
-		t.Errorf("the nodes have %v keys, want %v", counts, oneCounterPerProduct)
+	if counts := d.keyCounts(t); counts != lastingKeys {
+		t.Errorf("the nodes have %v keys, want %v", counts, lastingKeys)
 	}
 }
 
