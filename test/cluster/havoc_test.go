@@ -25,7 +25,9 @@ func (n *nemesis) actOnNode() {
 		n.countIfSilent(f.kind, node)
 		f.end = func() {
 			n.must(node.Restart(n.ctx, redisproc.Keep))
-			n.markRecovering(i)
+			if !n.durable {
+				n.markRecovering(i)
+			}
 		}
 	case 2:
 		f.kind = "pause"
@@ -73,11 +75,9 @@ func (n *nemesis) countIfSilent(kind string, node *nodes.Node) {
 }
 
 // markRecovering marks node i, which may have lost data, as unhealthy until its
-// quarantine is over. It does nothing if nodes are durable.
+// quarantine is over.
 func (n *nemesis) markRecovering(i int) {
-	if !n.durable {
-		n.recoveringUntil[i] = client.Now() + quarantine + time.Second
-	}
+	n.recoveringUntil[i] = client.Now() + quarantine + time.Second
 }
 
 // actOnClient pauses a random client process, or kills and replaces it. It does

@@ -18,10 +18,9 @@ import (
 )
 
 // promoted replaces a master with a lagging replica at the same address, which
-// loses a lock. A client that was connected to the old master quarantines the
-// node. A new client sees only a server with a long uptime and becomes a second
-// holder, which is why docs/safety.md forbids this setup. The second holder
-// must still get the higher fencing token.
+// loses a lock. Both a new client and one that was connected to the old master
+// must quarantine the node, although it has long been up. The next holder must
+// follow the first, with a higher fencing token.
 func promoted(s *scenario) {
 	const ttl = 10 * time.Second // outlasts the failover; the quarantine is then 12 s
 	cfg := redlock.Config{TTL: ttl, MaxTTL: ttl, NodeTimeout: ttl / 4, Fenced: true}
@@ -76,8 +75,7 @@ func promoted(s *scenario) {
 	}
 	warm(holder, "stock:1")
 	warm(knows, "stock:1")
-	// A new client counts the replica's vote only if its uptime exceeds the
-	// quarantine.
+	// The replica's uptime must not reveal the failover.
 	poll.Until(s.T, "the replica's uptime exceeds the quarantine", func() bool {
 		up, err := replica.Info(s.ctx, "server", "uptime_in_seconds")
 		return err == nil && len(up) >= 2 && up >= "14"
@@ -102,25 +100,26 @@ func promoted(s *scenario) {
 	}
 	s.noteFault("lagging replica promoted")
 
-	poll.Until(s.T, "the old master's client quarantines the promoted replica", func() bool {
-		lease, err := knows.TryAcquire(s.ctx, "stock:0")
-		if err == nil {
-			s.Fatalf("the old master's client acquired the lock while the first lease was valid for another %v: %v", first.Remaining(), lease)
-		}
-		var failure *redlock.AttemptError
-		return errors.As(err, &failure) && failure.Votes[2].Quarantined > 0
-	})
+	// The new client goes first, so that it finds the marker that the replica copied.
+	late := locker("comes later")
+	for _, l := range []*redlock.Locker{late, knows} {
+		poll.Until(s.T, "a client quarantines the promoted replica", func() bool {
+			lease, err := l.TryAcquire(s.ctx, "stock:0")
+			if err == nil {
+				s.Fatalf("a client acquired the lock while the first lease was valid for another %v: %v", first.Remaining(), lease)
+			}
+			var failure *redlock.AttemptError
+			return errors.As(err, &failure) && failure.Votes[2].Quarantined > 0
+		})
+	}
+	if first.Remaining() == 0 {
+		s.Fatal("inconclusive: the first lease expired before the clients tried the lock")
+	}
 	called = client.Now()
-	second, err := locker("comes later").Acquire(s.ctx, "stock:0")
+	second, err := late.Acquire(s.ctx, "stock:0")
 	s.must(err)
 	b := history.Hold{Key: "stock:0", Holder: 2, Fence: second.Fence(), Called: called, Acquired: client.Now(), Until: client.Now() + second.Remaining()}
-	if first.Remaining() == 0 {
-		s.Fatal("inconclusive: the first lease expired before the second was acquired")
-	}
-	v := history.Run{Holds: []history.Hold{a, b}, TimingBroken: true}.Judge()
-	if len(v.Overlaps) != 1 {
-		s.Errorf("got %d overlapping leases, want 1 (see docs/safety.md)", len(v.Overlaps))
-	}
+	v := history.Run{Holds: []history.Hold{a, b}}.Judge()
 	s.report.Clients, s.report.Acquisitions, s.report.Took = 3, 2, client.Now()-s.began
 	s.checkVerdict(v)
 }

@@ -9,9 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
@@ -22,7 +25,7 @@ const waitTimeout = 3 * time.Minute
 const (
 	ttl        = time.Second
 	maxTTL     = 2 * time.Second
-	quarantine = 5 * time.Second // quarantine after a restart; the minimum with Config.Fenced
+	quarantine = 5 * time.Second // quarantine after a loss of data; the minimum with Config.Fenced
 )
 
 func TestMain(m *testing.M) {
@@ -58,10 +61,23 @@ func newScenario(t *testing.T, name string, b backend, durable bool, length time
 		s.keys = append(s.keys, fmt.Sprint("stock:", i))
 	}
 	s.nodes, s.resource = b.cluster(t, ctx, durable)
+	skipQuarantine(t, ctx, s.nodes)
 	version, err := s.nodes[0].Admin.Name(ctx)
 	s.must(err)
 	s.report = report{Scenario: name, Backend: b.name, Server: version}
 	return s
+}
+
+// skipQuarantine lets clients use nodes that have just started.
+func skipQuarantine(t *testing.T, ctx context.Context, all []*nodes.Node) {
+	t.Helper()
+	var voters []redlock.Node
+	for _, n := range all {
+		voters = append(voters, redlock.Redis(&redis.Options{Addr: n.Addr()}))
+	}
+	if err := redlock.InitUnused(ctx, voters, redlock.Config{}); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // startAll concurrently starts one node for each element of durable. The nodes

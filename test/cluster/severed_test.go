@@ -69,7 +69,9 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 			t.Parallel()
 			var all []proxiedNode
 			var voters []string
-			for i, n := range startAll(t, ctx, b.nodes, []bool{false, false, false}) {
+			started := startAll(t, ctx, b.nodes, []bool{false, false, false})
+			skipQuarantine(t, ctx, started)
+			for i, n := range started {
 				link, err := redisproc.NewProxy(n.Addr())
 				if err != nil {
 					t.Fatal(err)
@@ -78,7 +80,7 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 				link.Away(roundTrips[i])
 				all, voters = append(all, proxiedNode{n, link}), append(voters, "redis://"+link.Addr())
 			}
-			locker, err := redlock.Dial(voters, redlock.Config{TTL: time.Minute, MaxTTL: time.Minute, NodeTimeout: 6 * time.Second, DurableNodes: true})
+			locker, err := redlock.Dial(voters, redlock.Config{TTL: time.Minute, MaxTTL: time.Minute, NodeTimeout: 6 * time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
