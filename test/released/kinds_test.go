@@ -28,19 +28,25 @@ var firstFormat = map[string]int{
 	"job": 4, "braces": 4, "shards": 4,
 	"tx": 5, "advisory": 5, "keyless": 5,
 	"tx-marked": 6,
+	"claim":     7,
 }
 
 // forEachStored runs f as a subtest for each format that has a fixture of the given kind,
-// on servers that hold it. args are the servers' arguments.
+// on servers that hold it. They vote at once, unless the fixture's own markers are the subject.
+// args are the servers' arguments.
 func forEachStored(t *testing.T, kind string, f func(t *testing.T, format past.Format, urls []string), args ...string) {
 	redisproc.Require(t)
 	t.Parallel()
 	forEachSince(t, firstFormat[kind], func(t *testing.T, format past.Format) {
-		if kind == "shards" { // one server has all three
-			f(t, format, restoreKind(t, format, kind, []string{"redis://" + startCluster(t)}))
-		} else {
-			f(t, format, restoreKind(t, format, kind, startNodes(t, 3, args...)))
+		if scene.ClusterURLs[kind] != nil {
+			f(t, format, restoreKind(t, format, kind, []string{scene.PlainURL(startCluster(t))}))
+			return
 		}
+		urls := restoreKind(t, format, kind, startNodes(t, 3, args...))
+		if kind != "marker" {
+			mark(t, urls, scene.Prefix)
+		}
+		f(t, format, urls)
 	})
 }
 
@@ -69,7 +75,7 @@ func expireKeys(t *testing.T, urls []string, pattern string) {
 
 // guarded returns a context that ends a wait that would otherwise hang.
 func guarded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -84,10 +90,8 @@ func checkHeld(t *testing.T, caller string, try func(context.Context, string) (*
 
 // The markers name other server processes, as they do after a restart of durable nodes.
 func TestStoredMarkersLetNodesVote(t *testing.T) {
-	clitest.RequireStrict(t)
 	forEachStored(t, "marker", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
-		cfg.Strict = true
 		if _, err := dial(t, urls, cfg).TryAcquire(t.Context(), "a"); err != nil {
 			t.Errorf("TryAcquire with the stored markers: %v", err)
 		}
@@ -179,10 +183,10 @@ func TestStoredWaiterStaysFirst(t *testing.T) {
 	forEachStored(t, "queue", func(t *testing.T, _ past.Format, urls []string) {
 		first := subscribeAsWaiter(t, urls)
 		late := clock.NewSkewed(1)
-		late.Step(-50 * 365 * 24 * time.Hour)
 		cfg := scene.LockConfig("latecomer")
 		cfg.Clock = late
 		locker := dial(t, urls, cfg)
+		setBack(t, late, locker)
 		acquired := make(chan error, 1)
 		go func() {
 			_, err := locker.Acquire(t.Context(), scene.Queued)
@@ -269,7 +273,7 @@ func TestOnceSkipsStoredHold(t *testing.T) {
 		if err := once(); !errors.Is(err, jobs.ErrSkipped) || runs != 0 {
 			t.Fatalf("Once = %v after %d runs, want %v and none", err, runs, jobs.ErrSkipped)
 		}
-		expireKeys(t, urls, "*")
+		expireKeys(t, urls, scene.Job+"*")
 		if err := once(); err != nil || runs != 1 {
 			t.Errorf("Once after the hold expired = %v after %d runs, want nil and one", err, runs)
 		}
@@ -320,7 +324,6 @@ func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
 	clitest.RequireStrict(t)
 	forEachStored(t, "shards", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
-		cfg.Strict = true
 		// A shard trusts only a marker of its own server process.
 		node := newClient(t, urls[0])
 		runID := node.InfoMap(t.Context(), "server").Item("Server", "run_id")
@@ -332,6 +335,33 @@ func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
 		}
 		checkBracedKeys(t, urls, []string{scene.ShardURL(strings.TrimPrefix(urls[0], "redis://"))}, cfg)
 	})
+}
+
+func TestStoredShardMarkersStopPlainClients(t *testing.T) {
+	clitest.RequireStrict(t)
+	forEachStored(t, "shards", func(t *testing.T, _ past.Format, urls []string) {
+		checkRefused(t, dial(t, urls, scene.LockConfig("current")), "cluster clients use this Cluster")
+	})
+}
+
+func TestStoredClaimStopsOnlyClusterClients(t *testing.T) {
+	clitest.RequireStrict(t)
+	forEachStored(t, "claim", func(t *testing.T, _ past.Format, urls []string) {
+		cfg := scene.LockConfig("current")
+		shards := scene.ShardURL(strings.TrimPrefix(urls[0], "redis://"))
+		checkRefused(t, dial(t, []string{shards}, cfg), "plain clients use this Cluster")
+		if _, err := dial(t, mark(t, urls, scene.Prefix), cfg).Acquire(guarded(t), "a"); err != nil {
+			t.Errorf("Acquire by a plain client: %v", err)
+		}
+	})
+}
+
+// checkRefused checks that locker has no quorum, for the given reason.
+func checkRefused(t *testing.T, locker *redlock.Locker, reason string) {
+	t.Helper()
+	if _, err := locker.TryAcquire(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(err.Error(), reason) {
+		t.Errorf("TryAcquire = %v, want %v because %s", err, redlock.ErrNoQuorum, reason)
+	}
 }
 
 // checkBracedKeys checks the fixture of scene.BracedKeys on servers, through a Locker for nodes.

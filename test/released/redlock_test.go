@@ -61,7 +61,7 @@ const (
 
 func testExecStatuses(t *testing.T, r executable) {
 	urls := restoreKind(t, past.NewestFormat(), "hold", restoreNodes(t, past.NewestFormat()))
-	r = r.on(urls...)
+	r = r.on(mark(t, urls, scene.Prefix)...)
 	r.check(t, 0, "exec -durable -wait 1m free -- true")
 	r.check(t, 0, "exec free -durable -wait 1m -- true") // flags may follow the key
 	r.check(t, 7, "exec -durable -wait 1m free -- sh -c", "exit 7")
@@ -80,9 +80,9 @@ func testExecStatuses(t *testing.T, r executable) {
 	r.check(t, 0, "exec -durable -wait 1m -shared read --", r.program, "exec", "-durable", "-wait", "1m", "-shared", "read", "--", "true")
 	r.check(t, 75, "exec -durable -wait 1m -slots 1 pool --", r.program, "exec", "-durable", "-slots", "1", "pool", "--", "true")
 
-	r.check(t, 69, "exec -max-ttl 1h free -- sh -c", mustNotRun) // new nodes are quarantined
-	r.check(t, 69, "exec -max-ttl 1h -durable -strict free -- sh -c", mustNotRun)
-	r.check(t, 0, "exec -max-ttl 1h -best-effort -wait 1m unquarantined -- true")
+	r.check(t, 69, "exec -max-ttl 1h -prefix new: free -- sh -c", mustNotRun) // a new prefix is quarantined
+	r.check(t, 69, "exec -max-ttl 1h -durable -strict -prefix strict: free -- sh -c", mustNotRun)
+	r.check(t, 0, "exec -max-ttl 1h -best-effort -prefix new: -wait 1m unquarantined -- true")
 	r.on(urls[0], absentNode(t), absentNode(t)).check(t, 69, "exec -durable other -- sh -c", mustNotRun)
 
 	p := r.start(t, "exec -durable -wait 1m -prefix "+scene.Prefix+" lost -- sh -c", runUntilStopped)
@@ -105,7 +105,7 @@ func testExecStatuses(t *testing.T, r executable) {
 
 func testExecSignals(t *testing.T, r executable) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
-		urls := startNodes(t, 1)
+		urls := mark(t, startNodes(t, 1), "")
 		r, node := r.on(urls...), newClient(t, urls[0])
 		holder := r.start(t, "exec -durable -wait 1m -fair job -- sh -c", runUntilStopped)
 		holder.awaitOutput(t, "started")
@@ -121,7 +121,7 @@ func testExecSignals(t *testing.T, r executable) {
 func testExecEnvironment(t *testing.T, r executable) {
 	const show = `echo "$REDLOCK_KEY $REDLOCK_FENCE $INHERITED"`
 	t.Setenv("INHERITED", "yes")
-	urls := startNodes(t, 3)
+	urls := mark(t, startNodes(t, 3), "", "p:")
 	if got, want := r.on(urls...).check(t, 0, "exec -durable -wait 1m -prefix p: job -- sh -c", show), "job 0 yes\n"; got != want {
 		t.Errorf("the command printed %q, want %q", got, want)
 	}
@@ -140,7 +140,7 @@ func testExecEnvironment(t *testing.T, r executable) {
 }
 
 func testExecPrefix(t *testing.T, r executable) {
-	urls := startNodes(t, 1)
+	urls := mark(t, startNodes(t, 1), "", "p:", "q:")
 	r = r.on(urls...).withPrefix("p:")
 	node := newClient(t, urls[0])
 	clitest.SetKey(t, node, "p:job", "another client's token", time.Hour)
@@ -169,7 +169,7 @@ func testAdminPrefix(t *testing.T, r executable) {
 	}
 
 	cfg := redlock.Config{DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout}
-	locker := dial(t, urls, cfg)
+	locker := dial(t, mark(t, urls, ""), cfg)
 	for _, key := range []string{"p:inside", "outside"} {
 		if _, err := locker.Acquire(guarded(t), key); err != nil {
 			t.Fatal(err)
@@ -183,7 +183,7 @@ func testAdminPrefix(t *testing.T, r executable) {
 }
 
 func testAdminStatuses(t *testing.T, r executable) {
-	urls := restoreKind(t, past.NewestFormat(), "node", startNodes(t, 3, durable...))
+	urls := mark(t, restoreKind(t, past.NewestFormat(), "node", startNodes(t, 3, durable...)), "")
 	all := r.on(urls...)
 	majority := r.on(urls[0], urls[1], absentNode(t))
 	minority := r.on(urls[0], absentNode(t), absentNode(t))
@@ -231,10 +231,10 @@ func testAdminStatuses(t *testing.T, r executable) {
 	}
 }
 
-// usedPrefix returns a prefix that has a lock and no marker.
+// usedPrefix returns a prefix that has a lock and no marker, as a client with BestEffort leaves it.
 func usedPrefix(t *testing.T, urls []string) string {
 	t.Helper()
-	cfg := redlock.Config{KeyPrefix: "used:", DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout}
+	cfg := redlock.Config{KeyPrefix: "used:", BestEffort: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout}
 	if _, err := dial(t, urls, cfg).Acquire(guarded(t), "job"); err != nil {
 		t.Fatal(err)
 	}

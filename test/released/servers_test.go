@@ -6,9 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
@@ -42,19 +40,15 @@ func startCluster(t *testing.T) string {
 	return cluster.Addrs()[0]
 }
 
-// initNodes prepares new nodes for Config.Strict and returns them. It skips the test if
-// the servers are too old.
-func initNodes(t *testing.T, urls []string, cfg redlock.Config) []redlock.Node {
+// mark lets clients with the given key prefixes use the nodes at once, and returns urls.
+func mark(t *testing.T, urls []string, prefixes ...string) []string {
 	t.Helper()
-	clitest.RequireStrict(t)
-	nodes, err := redlock.ParseNodes(urls...)
-	if err == nil {
-		err = redlock.Init(t.Context(), nodes, cfg)
+	for _, prefix := range prefixes {
+		if err := scene.Mark(t.Context(), urls, prefix); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return nodes
+	return urls
 }
 
 // newClient returns a client that is connected to url until the test ends.

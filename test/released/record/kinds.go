@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// kinds maps each kind of data that formats 3 and 4 add to the function that stores it.
+// kinds maps each kind of data that formats 3, 4 and 7 add to the function that stores it.
 var kinds = map[string]func(context.Context, *recording) error{
 	"marker":      storeMarker,
 	"readers":     storeReaders,
@@ -22,6 +22,7 @@ var kinds = map[string]func(context.Context, *recording) error{
 	"job":         storeJob,
 	"braces":      storeBracedKeys,
 	"shards":      storeBracedKeys,
+	"claim":       storeMarker,
 }
 
 // guardKinds maps each fixture that formats 5 and 6 add to the function that writes it.
@@ -34,13 +35,8 @@ var guardKinds = map[string]func(ctx context.Context, file string) error{
 	"keyless.redis": recordKeylessRedis,
 }
 
-func storeMarker(ctx context.Context, r *recording) error {
-	nodes, err := redlock.ParseNodes(r.urls...)
-	if err != nil {
-		return err
-	}
-	return redlock.Init(ctx, nodes, r.config)
-}
+// storeMarker waits for the holder's handshakes, in which it writes its claim on a Cluster.
+func storeMarker(ctx context.Context, r *recording) error { return r.holder.Ready(ctx) }
 
 func storeReaders(ctx context.Context, r *recording) error {
 	_, first := r.holder.AcquireShared(ctx, scene.Read)

@@ -34,16 +34,15 @@ type recording struct {
 }
 
 // recordKind calls store, and saves the nodes to the files KIND1.redis to KIND3.redis.
-// The nodes of the kind "shards" share one server, and so one file.
+// The nodes of the kinds "shards" and "claim" have one server, and so one file.
 func recordKind(ctx context.Context, dir, kind string, store func(context.Context, *recording) error) (err error) {
 	r := &recording{dir: dir, config: scene.LockConfig(scene.Holder), paused: make(chan struct{}, 1)}
 	r.config.Fenced = kind == "braces" || kind == "shards"
 	defer r.close()
-	start := r.startServers
-	if kind == "shards" {
-		start = r.startShards
+	if err := r.start(ctx, kind); err != nil {
+		return err
 	}
-	if err := start(ctx); err != nil {
+	if err := scene.Mark(ctx, r.urls, scene.Prefix); err != nil {
 		return err
 	}
 	running, stop := context.WithCancel(ctx)
@@ -88,26 +87,23 @@ func recordKind(ctx context.Context, dir, kind string, store func(context.Contex
 	return nil
 }
 
-func (r *recording) startServers(ctx context.Context) error {
+// start starts the servers for a kind of data.
+func (r *recording) start(ctx context.Context, kind string) error {
+	if url := scene.ClusterURLs[kind]; url != nil {
+		cluster, err := scene.StartCluster(ctx)
+		if err == nil {
+			r.add(cluster, cluster.Addrs()[0], url(cluster.Addrs()[0]))
+		}
+		return err
+	}
 	for range 3 {
 		server, err := redisproc.Start(ctx, redisproc.Options{})
 		if err != nil {
 			return err
 		}
-		r.add(server, server.Addr(), "redis://"+server.Addr())
+		r.add(server, server.Addr(), scene.PlainURL(server.Addr()))
 	}
 	return nil
-}
-
-func (r *recording) startShards(ctx context.Context) error {
-	cluster, err := scene.StartCluster(ctx)
-	if err != nil {
-		return err
-	}
-	addr := cluster.Addrs()[0]
-	r.add(cluster, addr, scene.ShardURL(addr))
-	r.config.Strict = true
-	return storeMarker(ctx, r)
 }
 
 func (r *recording) add(server io.Closer, addr, url string) {

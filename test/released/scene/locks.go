@@ -48,6 +48,12 @@ var BracedKeys = []string{"plain", "{tag}x", "a}b", "a{b", "{}x"}
 // ShardURL returns the URL of the three shards of the Cluster that has a member at addr.
 func ShardURL(addr string) string { return "redis+cluster://" + addr + "?shards=3" }
 
+// PlainURL returns the URL of the server at addr.
+func PlainURL(addr string) string { return "redis://" + addr }
+
+// ClusterURLs lists the kinds of fixture that come from a Cluster of one member, and how clients reach it.
+var ClusterURLs = map[string]func(addr string) string{"shards": ShardURL, "claim": PlainURL}
+
 // Settings under which a busy machine does not look like an outage.
 const (
 	TTL         = 30 * time.Second

@@ -13,11 +13,21 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // StartCluster starts a Cluster whose only master serves all slots. The caller must close it.
 func StartCluster(ctx context.Context) (*redisproc.Cluster, error) {
 	return redisproc.StartCluster(ctx, redisproc.ClusterOptions{Shards: 1, Replicas: -1, NodeTimeout: time.Minute})
+}
+
+// Mark lets clients with the given key prefix use the nodes at once. The nodes must not have lost a lock.
+func Mark(ctx context.Context, urls []string, prefix string) error {
+	nodes, err := redlock.ParseNodes(urls...)
+	if err != nil {
+		return err
+	}
+	return redlock.InitUnused(ctx, nodes, redlock.Config{KeyPrefix: prefix})
 }
 
 // Save writes all keys of a server to file, as commands that any Redis version
