@@ -90,20 +90,17 @@ func TestReferenceShowsTestedRecipes(t *testing.T) {
 // A command with another prefix or mode than the manual's programs would not exclude them.
 func TestManualUsesOnePrefixAndMode(t *testing.T) {
 	setsPrefix := regexp.MustCompile(`REDLOCK_PREFIX(=lock:\s|, value: "lock:")`)
-	command := regexp.MustCompile(`redlock,? exec,? (\S+?),? `)
+	command := regexp.MustCompile(`redlock,? exec,? `)
 	for _, page := range []string{"docs/jobs.md", "docs/production.md"} {
 		for i, block := range strings.Split(read(t, page), "```") {
 			if i%2 == 0 {
 				continue // prose
 			}
-			commands := command.FindAllStringSubmatch(block, -1)
-			if (len(commands) > 0 || strings.Contains(block, "REDLOCK_NODES")) && !setsPrefix.MatchString(block) {
+			if (command.MatchString(block) || strings.Contains(block, "REDLOCK_NODES")) && !setsPrefix.MatchString(block) {
 				t.Errorf("%s: this example does not set REDLOCK_PREFIX to lock:%s", page, block)
 			}
-			for _, match := range commands {
-				if match[1] != "-strict" {
-					t.Errorf("%s: %q does not begin with -strict", page, match[0])
-				}
+			if strings.Contains(block, "-best-effort") || strings.Contains(block, "-strict") {
+				t.Errorf("%s: this example does not use the default mode:%s", page, block)
 			}
 		}
 	}
