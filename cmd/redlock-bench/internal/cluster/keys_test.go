@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -68,7 +69,7 @@ func TestDeletionOnReplicaFailsOnlyIfKeyIsLeft(t *testing.T) {
 	c := &Cluster{URLs: urls}
 	for prefix, want := range map[string]int{"left:": 1, "none:": 0} {
 		_, locks := c.DeleteLocks(t.Context(), make([]NodeState, len(urls)), prefix, []string{"k"})
-		if markers := c.DeleteMarkers(t.Context(), prefix); len(locks) != want || len(markers) != want {
+		if markers := c.DeleteMarkers(t.Context(), redlock.Config{KeyPrefix: prefix}, nil); len(locks) != want || len(markers) != want {
 			t.Errorf("%s got %v and %v, want %d errors each", prefix, locks, markers, want)
 		}
 	}
