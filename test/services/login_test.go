@@ -204,7 +204,7 @@ func TestLockerLeavesFaultyUserAfterCorrection(t *testing.T) {
 			r.provide(as("new"))
 			r.setUser("old", "reset")
 			wantText(t, held.Extend(ctx, time.Hour), "no quorum")
-			wantText(t, r.shard(0).Do("client", "list"), "user=new")
+			wantText(t, r.shard(0).Do("acl", "log"), "user=new")
 			r.restore("old")
 			r.provide(as("old"))
 			poll.Until(t, "a renewal", func() bool { return held.Extend(ctx, time.Hour) == nil })
