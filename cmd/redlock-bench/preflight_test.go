@@ -208,17 +208,13 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 	}
 }
 
-// Only the marker needs EVAL once the script of a release is loaded.
-func TestBestEffortRunStopsWithoutEvalUnlessScriptIsLoaded(t *testing.T) {
+func TestRunStopsWithoutEval(t *testing.T) {
 	t.Parallel()
 	clients, urls := clitest.StartRedis(t)
-	args := onNodes(shortRun+" -best-effort", urls[0])
-	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
-	sendAll(t, "ACL SETUSER default -eval", clients...) // the run has loaded the script
-	bench.Check(t, cli.ExitOK, "verdict: clean", args...)
-	bench.Check(t, cli.ExitFailure, "ACL SETUSER default +eval", onNodes(shortRun, urls[0])...)
-	sendAll(t, "SCRIPT FLUSH", clients...)
-	bench.Check(t, cli.ExitFailure, "EVAL is denied", args...)
+	sendAll(t, "ACL SETUSER default -eval", clients...)
+	for _, line := range []string{shortRun, shortRun + " -best-effort"} {
+		bench.Check(t, cli.ExitFailure, "ACL SETUSER default +eval", onNodes(line, urls[0])...)
+	}
 }
 
 func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
@@ -226,7 +222,9 @@ func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
 	redisproc.Require(t)
 	for _, command := range []string{"EVAL", "EVALSHA", "MGET"} {
 		s := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--rename-command", command, "hidden"}})
-		bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(shortRun, "redis://"+s.Addr())...)
+		for _, line := range []string{shortRun, shortRun + " -best-effort"} {
+			bench.Check(t, cli.ExitFailure, command+" is unknown", onNodes(line, "redis://"+s.Addr())...)
+		}
 	}
 }
 
@@ -237,7 +235,7 @@ func TestRunMeasuresDespiteWarnings(t *testing.T) {
 	sendAll(t, "CONFIG SET maxmemory-policy allkeys-lru", clients[2])
 	sendAll(t, "ACL SETUSER default -pexpire", clients...)
 	text := bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, urls...)...)
-	for _, want := range []string{"noeviction", "ACL SETUSER default +pexpire"} {
+	for _, want := range []string{"noeviction", "some calls may fail"} {
 		if strings.Count(text, want) != 1 {
 			t.Errorf("want one warning with %q: %s", want, text)
 		}

@@ -3,7 +3,6 @@ package preflight
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -107,31 +106,19 @@ func deniesCommand(err error) bool {
 	return redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "permissions to run")
 }
 
-// canRelease reports whether the ACL of n lets the benchmark release a lock. The audit is not
-// enough for this, because it lets a node vote without those permissions.
-func (p Plan) canRelease(n node) bool {
+// missingForRelease returns a command of a release that n denies or does not know, or "". The audit
+// is not enough for this, because it can let a node vote without those commands.
+func (p Plan) missingForRelease(n node) string {
 	needed := []string{"del", "evalsha"}
 	if !p.Comparison {
-		needed = append(needed, "mget")
+		needed = append(needed, "mget", "eval")
 	}
-	return !slices.ContainsFunc(needed, func(command string) bool { return slices.Contains(n.denied, command) })
-}
-
-// findReleaseFaults returns an error for each command of a release that n rejects.
-func findReleaseFaults(n node) (faults []error) {
-	if n.audit.Facts == nil {
-		return nil
-	}
-	for _, command := range []string{"eval", "evalsha", "mget", "del"} {
-		name := strings.ToUpper(command)
-		switch {
-		case slices.Contains(n.audit.Facts.Unknown, command):
-			faults = append(faults, fmt.Errorf("%s is unknown or blocked: remove its rename-command, or use another server", name))
-		case slices.Contains(n.denied, command):
-			faults = append(faults, fmt.Errorf("%s is denied; %s", name, grantAdvice(n, []string{"+" + command})))
+	for _, command := range needed {
+		if slices.Contains(n.denied, command) || n.audit.Facts != nil && slices.Contains(n.audit.Facts.Unknown, command) {
+			return command
 		}
 	}
-	return faults
+	return ""
 }
 
 // missingRules returns the ACL rules that the user of n is known to lack.

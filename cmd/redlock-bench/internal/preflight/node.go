@@ -62,7 +62,8 @@ func (p Plan) isAlwaysQuarantined(n node) bool { return p.Comparison && n.audit.
 // findObstacles returns the reasons why the benchmark cannot use n, which is one of all.
 func (p Plan) findObstacles(n node, all []node) (faults []error) {
 	canLock := !n.isExcluded() && !n.isOneOfSeveralShards() && !p.isAlwaysQuarantined(n)
-	if canLock && p.canRelease(n) && n.state.Err == nil {
+	missing := p.missingForRelease(n)
+	if canLock && missing == "" && n.state.Err == nil {
 		return nil
 	}
 	if n.audit.Facts == nil {
@@ -76,6 +77,8 @@ func (p Plan) findObstacles(n node, all []node) (faults []error) {
 		faults = append(faults, n.state.Err)
 	case p.isAlwaysQuarantined(n) && len(n.denied) == 0:
 		faults = append(faults, fmt.Errorf("%s; each measurement would start in that quarantine: remove its cause, or pass -best-effort", n.audit.WhyNot))
+	case missing != "" && !slices.Contains(n.denied, missing):
+		faults = append(faults, fmt.Errorf("%s is unknown or blocked: remove its rename-command, or use another server", strings.ToUpper(missing)))
 	case n.exclusion != "":
 		faults = append(faults, reword(n.exclusion))
 	case n.state.Err != nil && !slices.Contains(n.denied, "scan"):

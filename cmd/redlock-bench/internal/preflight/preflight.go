@@ -40,10 +40,6 @@ type Result struct {
 	Warnings   []string            // faults that do not prevent a quorum
 	HasQuorum  bool                // a majority can vote now
 	Quarantine time.Duration       // time until the last quarantine ends, rounded up to whole seconds
-
-	// ReleaseFault is set if no majority accepts all the commands of a release. It names those
-	// commands and the fix. A release may still work, because a loaded script needs no EVAL.
-	ReleaseFault error
 }
 
 // Check examines the nodes of c as they will be after [cluster.Cluster.Mark], and deletes the markers
@@ -122,8 +118,8 @@ func (p Plan) audit(ctx context.Context, c *cluster.Cluster, found []cluster.Nod
 // judge returns the result for nodes, or an error if too few of them are usable.
 func (p Plan) judge(nodes []node) (Result, error) {
 	var r Result
-	var obstacles, warnings, releaseFaults faultList
-	usable, voters, releasers := 0, 0, 0
+	var obstacles, warnings faultList
+	usable, voters := 0, 0
 	for _, n := range nodes {
 		r.Nodes = append(r.Nodes, n.state)
 		if faults := p.findObstacles(n, nodes); len(faults) > 0 {
@@ -131,11 +127,6 @@ func (p Plan) judge(nodes []node) (Result, error) {
 			continue
 		}
 		usable++
-		if faults := findReleaseFaults(n); len(faults) > 0 {
-			releaseFaults.add(n.String(), faults)
-		} else {
-			releasers++
-		}
 		if n.audit.QuarantinedS == 0 {
 			voters++
 		}
@@ -148,9 +139,6 @@ func (p Plan) judge(nodes []node) (Result, error) {
 	if usable < need {
 		summary := fmt.Errorf("no quorum: %d of %d nodes usable, need %d", usable, len(nodes), need)
 		return Result{}, errors.Join(summary, errors.Join(obstacles.errors()...))
-	}
-	if releasers < need {
-		r.ReleaseFault = errors.Join(releaseFaults.errors()...)
 	}
 	r.HasQuorum = voters >= need
 	for _, err := range slices.Concat(obstacles.errors(), warnings.errors()) {

@@ -39,13 +39,13 @@ func TestJudgeTellsQuorumFromQuarantine(t *testing.T) {
 	}
 }
 
-func TestJudgeExpectsReleaseToFailOnlyWithoutMajority(t *testing.T) {
+func TestJudgeNeedsMajorityThatCanRelease(t *testing.T) {
 	voter := node{audit: redlock.NodeReport{Votes: true, Facts: new(locknode.Facts)}}
 	noEval := node{audit: voter.audit, denied: []string{"eval"}}
 	down := node{state: cluster.NodeState{Err: errors.New("connection refused")}}
 	for name, third := range map[string]node{"voter": voter, "without EVAL": noEval, "down": down} {
 		r, err := Plan{}.judge([]node{voter, noEval, third})
-		if err != nil || (r.ReleaseFault == nil) != (name == "voter") {
+		if (err == nil) != (name == "voter") {
 			t.Errorf("third node %s: got %+v, %v", name, r, err)
 		}
 	}

@@ -65,10 +65,7 @@ func (s session) connect(ctx context.Context, on *testbed) (err error) {
 		}
 		on.lockers = append(on.lockers, l)
 	}
-	if err := s.awaitQuorum(ctx, *on); err != nil {
-		return err
-	}
-	return on.checkRelease(ctx)
+	return s.awaitQuorum(ctx, *on)
 }
 
 // errNoLoad marks the error of a session whose nodes passed the check, but failed before
