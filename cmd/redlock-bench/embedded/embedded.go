@@ -38,16 +38,11 @@ type Server struct {
 	running  sync.WaitGroup       // tracks accept and expireKeys; Close waits for both
 }
 
-// Options configures a [Server]. The zero value selects a free loopback port
-// and an initial uptime of zero.
+// Options configures a [Server]. The zero value selects a free loopback port.
 type Options struct {
 	// Addr is the TCP address to listen on. Set it to restart a server at its
 	// previous address. If empty, a free port on 127.0.0.1 is used.
 	Addr string
-
-	// Uptime is the initial uptime reported by INFO. It does not spare a new server its first
-	// quarantine; redlock.InitUnused does.
-	Uptime time.Duration
 }
 
 // Start starts a server with no keys. The caller must close it.
@@ -60,7 +55,7 @@ func Start(o Options) (*Server, error) {
 	e := &Server{
 		mini:    miniredis.NewMiniRedis(),
 		runID:   hex.EncodeToString(id),
-		started: time.Now().Add(-o.Uptime),
+		started: time.Now(),
 		stop:    make(chan struct{}),
 	}
 	// Dial starts miniredis without a listener. Server accepts connections itself, because

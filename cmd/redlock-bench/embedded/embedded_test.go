@@ -242,21 +242,10 @@ func TestCloseClosesListenerAndConnections(t *testing.T) {
 	}
 }
 
-func TestStartHonorsAddrAndUptime(t *testing.T) {
-	e, err := Start(Options{Uptime: 24 * time.Hour})
+func TestStartHonorsAddr(t *testing.T) {
+	e, err := Start(Options{})
 	if err != nil {
 		t.Fatal(err)
-	}
-	up := func(e *Server) int {
-		text, err := connect(t, e).Info(t.Context(), "server").Result()
-		if err != nil {
-			t.Fatal(err)
-		}
-		seconds, _ := strconv.Atoi(fields(t, text)["uptime_in_seconds"])
-		return seconds
-	}
-	if s := up(e); s < 24*60*60 {
-		t.Errorf("uptime = %ds, want at least 24h", s)
 	}
 	addr := e.Addr().String()
 	if err := e.Close(); err != nil {
@@ -267,8 +256,8 @@ func TestStartHonorsAddrAndUptime(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	if s := up(again); s > 60 || again.Addr().String() != addr {
-		t.Errorf("got address %v and uptime %ds, want %s and at most 60s", again.Addr(), s, addr)
+	if again.Addr().String() != addr {
+		t.Errorf("got address %v, want %s", again.Addr(), addr)
 	}
 }
 
