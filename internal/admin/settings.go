@@ -25,8 +25,11 @@ func (s clientSettings) prefix() cli.Prefix {
 	return cli.Prefix{Text: s.KeyPrefix, FromEnv: s.prefixFromEnv}
 }
 
-// leaseTTL returns the value for Config.TTL: -ttl, or the library's default.
-func (s clientSettings) leaseTTL() time.Duration { return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL)) }
+// leaseTTL returns the value for Config.TTL: -ttl, or the library's default. It raises that default
+// if -node-timeout shows that the clients' TTL must be longer.
+func (s clientSettings) leaseTTL() time.Duration {
+	return cmp.Or(s.TTL, min(max(cli.DefaultTTL, 4*s.NodeTimeout), s.MaxTTL))
+}
 
 // config returns the Locker configuration that the flags describe.
 func (s clientSettings) config() redlock.Config {
