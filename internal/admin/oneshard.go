@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -75,9 +75,7 @@ type clusterObserver interface {
 // other. It observes a Locker's own handshakes, so it costs no connection or command. It is safe for
 // concurrent use.
 type ShardWatch struct {
-	mu      sync.Mutex // guards the fields below
-	warning string     // the text for the user about the first node found on a Cluster with one master
-	taken   bool       // TakeWarning has already returned the warning, which it does only once
+	warning atomic.Pointer[string] // about the first such node; nil if there is none, and empty once taken
 }
 
 // Watch makes w warn if a node connects to a Cluster with one master, unless prefix
@@ -89,29 +87,17 @@ func (w *ShardWatch) Watch(nodes []redlock.Node, set cli.NodeSet, prefix cli.Pre
 			view.shards, _ = strconv.Atoi(fields["cluster_size"])
 			view.members, _ = strconv.Atoi(fields["cluster_known_nodes"])
 			if text := view.describeRisk(prefix); text != "" {
-				w.record(cli.RedactURL(listed.URL) + " " + text)
+				w.warning.CompareAndSwap(nil, new(cli.RedactURL(listed.URL)+" "+text))
 			}
 		})
-	}
-}
-
-// record stores warning, unless there is one already.
-func (w *ShardWatch) record(warning string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.warning == "" {
-		w.warning = warning
 	}
 }
 
 // TakeWarning returns the warning that clients may not exclude each other on a Cluster with one master.
 // It returns "" if no node has connected to one yet, or if an earlier call has returned the warning.
 func (w *ShardWatch) TakeWarning() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.taken {
+	if w.warning.Load() == nil {
 		return ""
 	}
-	w.taken = w.warning != ""
-	return w.warning
+	return *w.warning.Swap(new(""))
 }
