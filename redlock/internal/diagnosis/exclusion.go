@@ -101,7 +101,7 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 	switch missing := redisfacts.MissingCommands(f, r.Fenced); {
 	case f.RefusedWrites != "":
 		return &exclusion{why: "rejects writes (" + f.RefusedWrites + ")", fix: a.remedy(f.RefusedWrites)}
-	case f.RefusedKey != "" && r.Prefixed:
+	case f.RefusedKey != "" && r.KeyPrefix != "":
 		return &exclusion{
 			why: "denies this user access to the lock keys (" + f.RefusedKey + ")",
 			fix: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",

@@ -86,7 +86,7 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !r.cannotVoteWithout(a, missing) {
 		add(audit.Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
 	}
-	if f.RefusedKey != "" && !r.Prefixed {
+	if f.RefusedKey != "" && r.KeyPrefix == "" {
 		add(audit.Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
 	}
 	for _, o := range []struct{ command, consequence string }{

@@ -64,8 +64,6 @@ type Rules struct {
 	protocol.Rules
 	// NodeTimeout is how long the Locker waits for a node's reply.
 	NodeTimeout time.Duration
-	// Prefixed reports whether the Locker's Config.KeyPrefix is set.
-	Prefixed bool
 	// TTL is the Locker's TTL.
 	TTL time.Duration
 	// FlagKey names the key that shows whether any lock has waiters. It is empty without

@@ -17,7 +17,7 @@ import (
 )
 
 // defaultRules applies unless a test overrides it.
-var defaultRules = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second}, NodeTimeout: 50 * time.Millisecond, Prefixed: true}
+var defaultRules = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second, KeyPrefix: "lock:"}, NodeTimeout: 50 * time.Millisecond}
 
 // goodNodes returns the answers of n healthy, durable nodes with old markers.
 func goodNodes(n int) (answers []Answer) {
@@ -225,7 +225,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"key denied with KeyPrefix": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedKey = "NOPERM key" }, "13", []string{
 			"problem n2: denies this user access to the lock keys (NOPERM key): permit all keys",
 		}},
-		"key denied without KeyPrefix": {func(a []Answer, r *Rules) { a[1].Facts.RefusedKey, r.Prefixed = "NOPERM key", false }, "123", []string{
+		"key denied without KeyPrefix": {func(a []Answer, r *Rules) { a[1].Facts.RefusedKey, r.KeyPrefix = "NOPERM key", "" }, "123", []string{
 			"warning n2: restricts this user to certain keys (NOPERM key): set Config.KeyPrefix",
 		}},
 
