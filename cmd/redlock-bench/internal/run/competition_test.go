@@ -133,8 +133,8 @@ func TestCompetitionNamesNodeThatItCannotClean(t *testing.T) {
 	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		opened++
 		if opened == 2 {
-			if n := clients[1].DBSize(t.Context()).Val(); n > 0 {
-				t.Errorf("%d keys of the phases remain, whose deletion a node could now block", n)
+			if n := clients[1].DBSize(t.Context()).Val(); n > 1 {
+				t.Errorf("%d keys remain besides the marker, whose deletion a node could now block", n-1)
 			}
 			clients[0].ConfigSet(t.Context(), "maxclients", "1")
 		}
