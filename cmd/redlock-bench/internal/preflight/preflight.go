@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"time"
@@ -40,6 +41,13 @@ type Result struct {
 	Warnings   []string            // faults that do not prevent a quorum
 	HasQuorum  bool                // a majority can vote now
 	Quarantine time.Duration       // time until the last quarantine ends, rounded up to whole seconds
+}
+
+// PrintWarnings writes r.Warnings to w.
+func (r Result) PrintWarnings(w io.Writer) {
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(w, "\nwarning: %s\n", warning)
+	}
 }
 
 // Check examines the nodes of c as they will be after [cluster.Cluster.Mark], and deletes the markers

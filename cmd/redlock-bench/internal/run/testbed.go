@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
@@ -72,7 +73,7 @@ func (s session) connect(ctx context.Context, on *testbed) (err error) {
 // the load. Such a session still has a report.
 var errNoLoad = errors.New("the load did not start")
 
-// awaitQuorum counts down the quarantine if no majority can vote, and then waits until every locker
+// awaitQuorum waits out the quarantine if no majority can vote, and then waits until every locker
 // has acquired a lock. A run that already has a quorum skips both.
 func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 	if on.checked.HasQuorum && !s.isDrill() {
@@ -80,9 +81,7 @@ func (s session) awaitQuorum(ctx context.Context, on testbed) error {
 	}
 	if !on.checked.HasQuorum {
 		fmt.Fprintf(s.text, "\nwaiting for a quorum: nodes cannot vote for %v\n", on.checked.Quarantine)
-		if err := preflight.CountDown(ctx, s.text, on.checked.Quarantine); err != nil {
-			return err
-		}
+		clock.Sleep(ctx, clock.System{}, on.checked.Quarantine) // an interrupt is reported below
 	}
 	err := load.WarmUp(ctx, on.lockers, warmUpTimeout)
 	switch {
