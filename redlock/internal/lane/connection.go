@@ -75,8 +75,7 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	return l.resume(ctx, conn, timer)
 }
 
-// connect opens a connection, or takes l.successor, and returns it if Config.Admit and Config.Verify
-// accept it.
+// connect opens a connection, or takes l.successor, and returns it if Config.Admit accepts it.
 func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 	conn := l.successor
 	l.successor = nil
@@ -86,7 +85,7 @@ func (l *Lane) connect(ctx context.Context) (admitted node.Conn, err error) {
 		}
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if admitted, err = l.admit(ctx, conn); err != nil {
+	if admitted, err = l.Admit(ctx, conn); err != nil {
 		conn.Close()
 	}
 	return admitted, err
@@ -112,17 +111,6 @@ func (l *Lane) connectAndWatch(ctx context.Context) (conn node.Conn, frozen bool
 		last = now
 	}
 	return conn, frozen, err
-}
-
-// admit runs Config.Admit and Config.Verify for a new connection, and returns the connection to use.
-func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
-	if err := l.Admit(conn, l.Clock.Now()); err != nil {
-		return nil, Bar(err)
-	}
-	if l.Verify == nil {
-		return conn, nil
-	}
-	return l.Verify(ctx, conn)
 }
 
 // resume kills the previous connection, queues its unanswered requests for resending and sends the
@@ -181,8 +169,7 @@ func (l *Lane) replaceConnStatus(previous fate, restarted bool, now clock.Instan
 	}
 }
 
-// Bar marks an error of Config.Verify as meaning that the node is not eligible
-// to vote, like the errors of Config.Admit.
+// Bar marks an error of Config.Admit as meaning that the node is not eligible to vote.
 func Bar(err error) error { return barredError{err} }
 
 // barredError wraps the reason why a node is not eligible to vote.
