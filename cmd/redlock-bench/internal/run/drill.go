@@ -94,7 +94,7 @@ func (s *settings) buildPlan() (err error) {
 		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
 		losesData := (restarts && !s.durable) || s.flushes()
 		if losesData && !s.bestEffort {
-			s.length += s.quarantinePeriod() - s.ttl
+			s.length += s.quarantineFor(s.ttl) - s.ttl
 		}
 	}
 	if err := nodes.Choose(s.plan, s.nodes.Count, s.seed); err != nil || harm {
@@ -127,16 +127,12 @@ func (s settings) quarantine() time.Duration {
 	if s.durable || s.bestEffort {
 		return 0
 	}
-	return s.quarantinePeriod()
+	return s.quarantineFor(s.ttl)
 }
 
-// quarantinePeriod returns how long a node that may have lost locks is excluded from the quorum. As
-// in the library, that is long enough for any such lock to expire. It is a whole number of seconds,
-// the unit in which nodes report uptime. With fencing tokens, it is at least 5s.
-func (s settings) quarantinePeriod() time.Duration { return s.quarantineFor(s.ttl) }
-
 // quarantineFor returns how long a node that may have lost locks cannot vote if Config.MaxTTL is
-// maxTTL: that TTL plus drift, rounded up to seconds, plus 1s. With -fenced, it is at least 5s.
+// maxTTL. As in the library, that is long enough for any such lock to expire: that TTL plus drift,
+// rounded up to seconds, plus 1s. With -fenced, it is at least 5s.
 func (s settings) quarantineFor(maxTTL time.Duration) time.Duration {
 	need := maxTTL + peer.Drift(0).Over(maxTTL)
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second

@@ -71,7 +71,7 @@ func (r *report) addFaults(acts []nodes.Played, holds *journal.Journal, s settin
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
 	if s.flushes() && !s.bestEffort {
-		need = s.quarantinePeriod() // even for durable nodes
+		need = s.quarantineFor(s.ttl) // even for durable nodes
 		out.Absences = append(out.Absences, nodes.FlushAbsences(acts, need, s.ttl)...)
 	}
 	outcome, err := measureOutcomes(holds, out, end)
