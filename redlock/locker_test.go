@@ -18,8 +18,10 @@ import (
 func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		takeDown(mem, errors.New("connection refused"))
-		l := newLocker(t, nodes, Config{DurableNodes: true})
+		for _, n := range mem {
+			makeUnreachable(n)
+		}
+		l := newLocker(t, nodes, Config{})
 		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
 			t.Fatalf("got %v, want ErrNoQuorum", err)
 		}

@@ -124,7 +124,7 @@ var serverKinds = map[string]serverKind{
 
 	"no INFO":                    {options: noINFO, refusal: "Config.AllowUnidentified"},
 	"no INFO, allowed":           {options: noINFO, cfg: Config{AllowUnidentified: true}},
-	"no INFO, allowed, Strict":   {options: noINFO, cfg: Config{AllowUnidentified: true, Strict: true}, marked: true},
+	"no INFO, allowed, Strict":   {options: noINFO, cfg: Config{AllowUnidentified: true, Strict: true}, refusal: "hash tag"},
 	"no run_id":                  {info: noRunID, refusal: "Config.AllowUnidentified"},
 	"no run_id, allowed":         {info: noRunID, cfg: Config{AllowUnidentified: true}},
 	"no run_id, allowed, Strict": {info: noRunID, cfg: Config{AllowUnidentified: true, Strict: true}, marked: true},

@@ -163,7 +163,7 @@ func TestReplicaCannotVoteAndIsQuarantinedAfterPromotion(t *testing.T) {
 	awaitVoteError(t, fresh, "k", 0, "it is a replica, and only masters vote")
 	s.do(t, "replicaof", "no", "one")
 	for _, l := range []*Locker{l, fresh} {
-		untilQuarantined(t, l, "k", 0, "became a voter")
+		untilQuarantined(t, l, "k", 0, "") // the cause depends on whether it has synchronized
 	}
 	for _, l := range []*Locker{l, fresh} {
 		skipQuarantines(t, l)
