@@ -19,7 +19,7 @@ import (
 // connectBound connects to n as a Locker would.
 func connectBound(t *testing.T, n node.Node) error {
 	t.Helper()
-	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", OneSlot: true, NeedsMarker: always})
+	n, err := Bind(n, Binding{KeyPrefix: "{locks}:", NeedsMarker: always})
 	if err != nil {
 		t.Fatal(err)
 	}
