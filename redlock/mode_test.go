@@ -73,6 +73,20 @@ func TestZeroConfigQuarantinesFirstUseAndFlush(t *testing.T) {
 	}
 }
 
+// A process that tries only once never sees the end of this quarantine.
+func TestQuarantineForClockThatIsAheadAdvisesSynchronizing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Step = 5 * time.Second })
+		for range 2 {
+			if text := mustLackQuorum(t, newLocker(t, nodes, Config{}), "k").Error(); !strings.Contains(text, "synchronize the clocks") {
+				t.Errorf("got %s", text)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // Dial takes no dialer, so it needs a real server.
 func TestDialWithZeroConfigKeepsMarker(t *testing.T) {
 	t.Parallel()

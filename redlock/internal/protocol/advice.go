@@ -42,9 +42,12 @@ func (r Rules) OtherMaxTTL(found node.Marker) time.Duration {
 // a client cannot tell a first use from a loss of data.
 const EndsByItself = "this ends by itself"
 
-// adviceFor returns the advice for a quarantine of n: that it ends by itself, and what to do if the
-// marker shows another client's different MaxTTL.
+// adviceFor returns the advice for a quarantine of n: that it ends by itself, and what to do if it
+// will recur, or if the marker shows another client's different MaxTTL.
 func (r Rules) adviceFor(n *member) string {
+	if n.cause == node.CauseClockJump {
+		return EndsByItself + ", but every new process waits again while the node's clock is ahead: synchronize the clocks"
+	}
 	if n.otherMaxTTL == 0 {
 		return EndsByItself
 	}

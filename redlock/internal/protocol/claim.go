@@ -51,5 +51,5 @@ func (r Rules) CheckClaims(found []node.Marker) error {
 func (r Rules) otherKindError(other, own string) error {
 	keys := r.shardMarkerKeys()
 	return &BarredError{Bar: OtherKind, why: fmt.Sprintf("%s clients use this Cluster with the same key prefix, and do not exclude a %s client such as this one: "+
-		"connect as they do; to change the kind, stop all clients and delete the keys %q, %q and %q", other, own, keys[0], keys[1], keys[2])}
+		"connect as they do; to change the kind, stop all clients and delete the keys %q, %q and %q, one at a time", other, own, keys[0], keys[1], keys[2])}
 }
