@@ -301,7 +301,7 @@ func TestDoctorFlagErrorsNameValidValues(t *testing.T) {
 		"":                             `flag -nodes: want the addresses of all your nodes`,
 		"-max-ttl 30":                  `"30" for flag -max-ttl: want a duration from 20ms to 24h0m0s, such as 30s`,
 		"-node-timeout 0s":             `"0s" for flag -node-timeout: want a duration from 1ms to 6h0m0s, such as 50ms`,
-		"-node-timeout 3s":             `3s for flag -node-timeout: want at most a quarter of -ttl 10s (2.5s)`,
+		"-ttl 10s -node-timeout 3s":    `3s for flag -node-timeout: want at most a quarter of -ttl 10s (2.5s)`,
 		"-max-ttl 8s -node-timeout 3s": `3s for flag -node-timeout: want at most a quarter of -max-ttl 8s (2s)`,
 		"-durable=perhaps":             `"perhaps" for -durable`,
 		"-c 3":                         `flag provided but not defined: -c`,

@@ -128,7 +128,7 @@ func TestLocksAndFreeSkipMarker(t *testing.T) {
 func TestDoctorTTLLeavesMargin(t *testing.T) {
 	for args, want := range map[string]time.Duration{
 		"": 10 * time.Second, "-max-ttl 2s": 2 * time.Second, "-ttl 20s": 20 * time.Second,
-		"-ttl 31s": 0, "-node-timeout 3s": 0,
+		"-ttl 31s": 0, "-node-timeout 3s": 12 * time.Second, "-node-timeout 8s": 0,
 	} {
 		s, err := Doctor{}.parseFlags(append(strings.Fields(args), "-nodes", "redis://h"))
 		if (err != nil) != (want == 0) || err == nil && s.config().TTL != want {

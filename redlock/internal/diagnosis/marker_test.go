@@ -29,8 +29,8 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 		want   string // prefix of the only finding, which is about n2
 	}{
 		"healthy":                    {func(*Answer, *Rules) {}, ""},
-		"no marker":                  {func(a *Answer, _ *Rules) { a.Marker = node.Marker{TTL: -2} }, "note n2: has no valid marker key, so it is quarantined from the first contact by a client: if your clients use no key prefix, the quarantine ends by itself 32s after that; while any of them locks on a server that this one replaces, let none connect here" + rediserr.SeeMoving},
-		"stale marker":               {func(a *Answer, _ *Rules) { a.Facts.RunID = "new" }, "note n2: has no valid marker key, so it is quarantined from the first contact by a client: if your clients use no key prefix"},
+		"no marker":                  {func(a *Answer, _ *Rules) { a.Marker = node.Marker{TTL: -2} }, "note n2: has no valid marker key, so it is quarantined from the first contact by a client: if your clients use the key prefix \"lock:\", the quarantine ends by itself 32s after that; while any of them locks on a server that this one replaces, let none connect here" + rediserr.SeeMoving},
+		"stale marker":               {func(a *Answer, _ *Rules) { a.Facts.RunID = "new" }, "note n2: has no valid marker key, so it is quarantined from the first contact by a client: if your clients use the key prefix \"lock:\""},
 		"young marker":               {func(a *Answer, _ *Rules) { a.Marker = markerOf(*a, 2, 3) }, "problem n2: is quarantined for 30s more: got a new marker key 2s ago"},
 		"other count":                {func(a *Answer, _ *Rules) { a.Marker = markerOf(*a, 60, 5) }, "problem n2: is not a voter: other clients use it in a set of 5 nodes"},
 		"new format":                 {func(a *Answer, _ *Rules) { a.Marker.Value = "2" }, "problem n2: is not a voter: its key quorumlock:marker has an unknown format"},
