@@ -82,13 +82,13 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 			setup: func(w *world) { w.outliveQuarantine(w.servers[1], 0) }, fault: moveEndpoint,
 		}, byClient[causes]{causes{node.CauseFailover}, causes{node.CauseNewMarker}}, nil},
 		{scenario{name: "clock jumps 15s", skewed: true, fault: stepClock(15 * time.Second)}, clockJump, fenced},
-		// A running B sees a jump only if it reconnects before the correction.
+		// A running B sees a jump if it reconnects before the correction, and an old server if after it.
 		{scenario{name: "restart with a slow clock that is corrected", skewed: true, fault: func(w *world) {
 			w.victim.stepClock(-time.Minute)
 			restartEmpty(w)
 			w.victim.stepClock(time.Minute)
 			poll.UntilWithBackoff(w.t, "an uptime of a minute", func() bool { return w.victim.uptime() >= time.Minute })
-		}}, byClient[causes]{causes{node.CauseRestart, node.CauseClockJump}, causes{node.CauseNewMarker}}, nil},
+		}}, byClient[causes]{causes{node.CauseRestart, node.CauseClockJump, node.CauseFailover}, causes{node.CauseNewMarker}}, nil},
 
 		// Other faults, and clients whose settings differ.
 		{scenario{name: "no fault", keepsKey: true}, none, nil},
