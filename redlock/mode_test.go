@@ -42,9 +42,11 @@ func wantQuarantine(t *testing.T, l *Locker, left time.Duration) {
 func TestZeroConfigQuarantinesFirstUseAndFlush(t *testing.T) {
 	for name, open := range map[string]func(*testing.T, *respfake.Server) (*Locker, error){
 		"New": func(_ *testing.T, s *respfake.Server) (*Locker, error) {
-			return New([]Node{Redis(respOptions(s, 0))}, Config{})
+			return New([]Node{Redis(respOptions(s, 0))}, Config{Clock: NewClock(1)})
 		},
-		"Open": func(t *testing.T, s *respfake.Server) (*Locker, error) { return Open(newRespClient(t, s), Config{}) },
+		"Open": func(t *testing.T, s *respfake.Server) (*Locker, error) {
+			return Open(newRespClient(t, s), Config{Clock: NewClock(1)})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

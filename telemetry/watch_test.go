@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -29,7 +30,7 @@ func TestWatchIsReadyWithQuorum(t *testing.T) {
 			servers = append(servers, s)
 			nodes = append(nodes, redlock.Redis(&redis.Options{Addr: addr, Dialer: s.Dialer()}))
 		}
-		cfg := redlock.Config{DurableNodes: true}
+		cfg := redlock.Config{DurableNodes: true, Clock: clock.NewSkewed(1)}
 		if err := redlock.InitUnused(t.Context(), nodes, cfg); err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -129,6 +130,9 @@ func execOn(ctx context.Context, t *testing.T, nodes []redlock.Node, flags strin
 	if err != nil {
 		return "", 0, err
 	}
+	now := clock.NewSkewed(1) // in a bubble, the system clock would mix real and virtual time
+	now.Step(time.Since(now.Now().Wall()))
+	s.config.Clock = now
 	locker, err := redlock.New(nodes, s.config)
 	if err != nil {
 		return "", 0, err

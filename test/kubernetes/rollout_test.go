@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -79,7 +80,7 @@ func replacePods(t *testing.T, hosts []string, spacing time.Duration) (failed in
 		for _, host := range hosts {
 			nodes = append(nodes, nodetest.New(host))
 		}
-		locker, err := redlock.New(nodes, redlock.Config{})
+		locker, err := redlock.New(nodes, redlock.Config{Clock: clock.NewSkewed(1)})
 		if err != nil {
 			t.Fatal(err)
 		}

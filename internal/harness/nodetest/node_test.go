@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -86,7 +87,7 @@ func TestRestartChangesRunIDAndOptionallyKeepsKeys(t *testing.T) {
 func TestLockerRunsUnderSynctest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := []*Node{New("n1"), New("n2"), New("n3")}
-		locker, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{Fenced: true})
+		locker, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{Fenced: true, Clock: clock.NewSkewed(1)})
 		if err != nil {
 			t.Fatal(err)
 		}
