@@ -106,7 +106,7 @@ func TestCommandsWorkOnCluster(t *testing.T) {
 	}
 	// testGroup also checks that these runs leave no keys.
 	shards := "redis+cluster://:" + groupPassword + "@" + seed.Addr() + "?shards=3"
-	text := checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-fenced", "-fair", "-n", "8", "-c", "2")
+	text := checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-fenced", "-fair", "-ttl", "30s", "-n", "8", "-c", "2")
 	for warning, want := range map[string]int{"the whole cluster stops": 1, "avoid a failover": 1, "no lock can be acquired": 0, "MaxTTL": 0} {
 		if got := strings.Count(text, warning); got != want {
 			t.Errorf("got %q %d times, want %d: %s", warning, got, want, text)
