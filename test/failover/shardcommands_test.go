@@ -161,7 +161,7 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 	}
 	first, second := c.Members()[0], c.Members()[1]
 	must(t, c.MoveSlot(ctx, keyname.Shards[0].Tag, second))
-	c.check(t, shardDoctor, cli.ExitProblems, "share the master "+second.Addr(), "move slot 3272", "2 of 3")
+	c.check(t, shardDoctor, cli.ExitWarnings, "share the master "+second.Addr(), "move slot 3272", "2 of 3")
 	l := newLocker(t, shardConfig(), c.fromClient(t)...)
 	lease, err := l.Acquire(ctx, "k")
 	must(t, err)

@@ -48,7 +48,7 @@ func TestLockConfigFollowsKindOfNodes(t *testing.T) {
 func TestShopSurvivesSentinelFailover(t *testing.T) {
 	requireFailoverServer(t)
 	t.Parallel()
-	group, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{DownAfter: 2 * time.Second})
+	group, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{DownAfter: 2 * time.Second, Args: []string{"--min-replicas-to-write", "1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
