@@ -93,7 +93,7 @@ var invariants = []invariant{
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`token is (on only|still on) \d+ of \d+ nodes$|^\S+ acquired \S+ with no validity left$`)},
 	{"I10", "a quorum depends on a quarantined node", regexp.MustCompile(`of them in quarantine`)},
 	{"I11", "a node is quarantined without reason", regexp.MustCompile(`quarantined \S+ without reason`)},
-	{"I3", "a fencing token decreases or repeats", regexp.MustCompile(`^fencing token decreased|^duplicate fencing token`)},
+	{"I3", "a fencing token decreases, repeats or is missing", regexp.MustCompile(`^fencing token decreased|^duplicate fencing token|fencing token 0, but`)},
 	{"I4", "a holder's fencing token is rejected", regexp.MustCompile(`store rejected its fencing token`)},
 	{"I4", "an append is lost or out of order", regexp.MustCompile(`^element `)},
 	{"I5", "a client alters a held key, an ended lease or another client's connection", regexp.MustCompile(`^\S+ deleted \S+ on|extended after it had ended|killed a connection to`)},
