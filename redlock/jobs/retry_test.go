@@ -119,10 +119,10 @@ func TestLimitDoesNotCutReadingShort(t *testing.T) {
 				n.Delete(key)
 			}
 		}
-		c[0].Set(func(b *nodetest.Behaviour) { b.Late = 200 * time.Millisecond })
 		late := c.host(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
 			t.Errorf("the call tried to lock %q: %v", e.Key, e.Err)
 		}}})
+		c[0].Set(func(b *nodetest.Behaviour) { b.Late = 200 * time.Millisecond })
 		wantResult(t, run(late.WithMaxWait(100*time.Millisecond), succeed), "skipped")
 	})
 }
