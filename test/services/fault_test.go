@@ -25,8 +25,10 @@ var behindProxy = map[string]profile{"Serverless": serverless, "Enterprise": ent
 func wantQuarantine(t *testing.T, err error, cause node.QuarantineCause) {
 	t.Helper()
 	if attempt, ok := errors.AsType[*redlock.AttemptError](err); ok {
-		if q, ok := errors.AsType[*redlock.QuarantineError](attempt.Votes[0].Err); ok && q.Cause == cause {
-			return
+		for _, v := range attempt.Votes { // an attempt that has lost does not wait for the other nodes
+			if q, ok := errors.AsType[*redlock.QuarantineError](v.Err); ok && q.Cause == cause {
+				return
+			}
 		}
 	}
 	t.Errorf("got %v, want a quarantine with cause %s", err, cause)
