@@ -70,6 +70,9 @@ func TestScanAgreesWithAndWithoutGetRange(t *testing.T) {
 		t.Errorf("the copies of a value differ:\n%s", text)
 	}
 
+	if redisproc.MajorVersion(t) < 7 {
+		return // the server may not count its error replies
+	}
 	for _, s := range servers[1:] {
 		s.Do("eval", "for i = 1, 4000 do redis.call('set', i, i) end return 1", 0)
 		prog.Check(t, cli.ExitOK, "4003 other keys", "locks", "-nodes", s.Addr())

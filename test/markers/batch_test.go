@@ -119,6 +119,9 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 				slow(t)
 			}
 			t.Parallel()
+			if redisproc.MajorVersion(t) < 7 { // SET cannot yet combine NX and GET
+				shape.commands = strings.ReplaceAll(shape.commands, "set", "set get")
+			}
 			servers, n := startServers(t, 2), len(strings.Fields(shape.commands))
 			t.Run("no fault", func(t *testing.T) { (&batchRun{t, servers[0], servers[1]}).run(shape, batchFault{}, n) })
 			for i, fault := range faults {

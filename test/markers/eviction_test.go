@@ -100,7 +100,7 @@ func TestReadingPolicyCostsNoRoundTrip(t *testing.T) {
 		for i, r := range requests {
 			if isPolicyRead(r) {
 				reads++
-				found = found || requests[i-1].Name() == "set"
+				found = found || requests[i-1].Name() == "set" || requests[i-1].Name() == "get" // GET follows SET before Redis 7
 			}
 		}
 		return found
