@@ -11,7 +11,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
@@ -182,7 +181,7 @@ func (w storedWaiter) checkNotified(t *testing.T) {
 func TestStoredWaiterStaysFirst(t *testing.T) {
 	forEachStored(t, "queue", func(t *testing.T, _ past.Format, urls []string) {
 		first := subscribeAsWaiter(t, urls)
-		late := clock.NewSkewed(1)
+		late := accurateClock()
 		cfg := scene.LockConfig("latecomer")
 		cfg.Clock = late
 		locker := dial(t, urls, cfg)

@@ -190,7 +190,9 @@ func testAdminStatuses(t *testing.T, r executable) {
 
 	const doctor = "doctor -durable -max-ttl 1m -node-timeout 15s"
 	all.check(t, 0, doctor)
-	r.on(startNodes(t, 3, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"}, durable...)...)...).check(t, 1, doctor)
+	evicting := r.on(startNodes(t, 3, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"}, durable...)...)...)
+	evicting.check(t, 3, doctor)
+	all.check(t, 1, "doctor -best-effort -max-ttl 1m -ttl 1m -node-timeout 15s") // warns of the markers
 	all.check(t, 2, "doctor -ttl 1h")
 	majority.check(t, 3, doctor)
 	// Unlike other warnings, the one about a Cluster of one shard leaves the status at 0.
