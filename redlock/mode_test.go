@@ -30,11 +30,16 @@ func hasMarker(n *nodetest.Node) bool {
 	return value != ""
 }
 
-// wantQuarantine checks that TryAcquire fails, and that the first node has about left of a quarantine ahead.
+// wantQuarantine checks that TryAcquire fails, and that the longest quarantine has about left to run.
+// The attempt can fail before every node has answered.
 func wantQuarantine(t *testing.T, l *Locker, left time.Duration) {
 	t.Helper()
 	failure := mustLackQuorum(t, l, "k")
-	if got := failure.Votes[0].Quarantined; (got - left).Abs() > time.Second {
+	var got time.Duration
+	for _, vote := range failure.Votes {
+		got = max(got, vote.Quarantined)
+	}
+	if (got - left).Abs() > time.Second {
 		t.Errorf("got a quarantine of %v, want %v: %v", got, left, failure)
 	}
 }

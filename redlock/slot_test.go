@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
@@ -208,7 +209,15 @@ func TestSlotReleasesSurplus(t *testing.T) {
 		time.Sleep(gateTTL)
 		held.Release(s.Context())
 		lease := s.wantServed(waiter, 5*fairRTT)
-		s.wantKeys(lease.Key())
+		// The attempt can overtake the holder's release on a minority, which then lacks the slot.
+		time.Sleep(10 * fairRTT)
+		var keys []string
+		for _, n := range s.mem {
+			keys = append(keys, lockKeysOn(n)...)
+		}
+		if len(keys) < 3 || !slices.Equal(slices.Compact(slices.Clone(keys)), []string{lease.Key()}) {
+			s.Errorf("keys on all nodes = %q, want only %q, on a majority", keys, lease.Key())
+		}
 		s.release(lease)
 		traced.want(s, 1, 0)
 	})
@@ -220,9 +229,10 @@ func TestSlotThatEndsBeforeReturnIsNotTraced(t *testing.T) {
 		var traced slotEvents
 		l := s.locker(Config{Trace: traced.trace(), TTL: time.Second})
 		held := s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", 1))
+		lacksGate := func(n *nodetest.Node) bool { return n.Holder("k:gate") == "" }
 		time.AfterFunc(10*time.Millisecond, func() {
 			go held.Release(s.Context())
-			for s.mem[0].Holder("k:gate") != "" {
+			for !slices.ContainsFunc(s.mem, lacksGate) { // any one node may hear of it only after the call has returned
 				time.Sleep(fairRTT / 8)
 			}
 			if closes {
