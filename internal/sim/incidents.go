@@ -123,13 +123,16 @@ func (p *Plan) longestTTL() time.Duration {
 	return max(min(p.TTL, p.MaxTTL), p.MaxTTL-p.longestOverlap())
 }
 
-// connectLimit returns how long an attempt to connect may take, including up to five
-// round trips for the marker.
-func (p *Plan) connectLimit() time.Duration {
-	if p.bestEffort {
-		return dialTimeout
+// connectLimit returns how long a client's first connections may take. If it is halted meanwhile, it tries twice.
+func (p *Plan) connectLimit(client int) time.Duration {
+	limit := dialTimeout
+	if !p.bestEffort {
+		limit += 5 * p.limit() // round trips for the marker
 	}
-	return dialTimeout + 5*p.limit()
+	if slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Client == client && (f.Kind == "pause" || f.Kind == "suspend") }) {
+		return 2 * limit
+	}
+	return limit
 }
 
 // maxTTL returns the Config.MaxTTL of the client with the given index.
