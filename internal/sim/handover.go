@@ -111,7 +111,7 @@ func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, err
 	h := c.registerLease(lease, j.from.name, began, w.plan.nodeTimeout(w.plan.TTL))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if j.taken {
+	if j.taken && (w.plan.Keeping || !w.plan.bestEffort) { // with BestEffort, a node that is rolled back accepts the token again
 		w.violates("token used twice: %s took over %s", c.name, h.name)
 	}
 	// If bare is set, TakeOver reads the fencing token from the fence counters.
