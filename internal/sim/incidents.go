@@ -123,13 +123,14 @@ func (p *Plan) longestTTL() time.Duration {
 	return max(min(p.TTL, p.MaxTTL), p.MaxTTL-p.longestOverlap())
 }
 
-// connectLimit returns how long a client's first connections may take. If it is halted meanwhile, it tries twice.
-func (p *Plan) connectLimit(client int) time.Duration {
-	limit := dialTimeout
+// connectLimit returns how long c's first connections may take. If it is halted before they end, it tries twice.
+func (c *client) connectLimit() time.Duration {
+	p, limit := &c.world.plan, dialTimeout
 	if !p.bestEffort {
 		limit += 5 * p.limit() // round trips for the marker
 	}
-	if slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Client == client && (f.Kind == "pause" || f.Kind == "suspend") }) {
+	halts := func(f Fault) bool { return f.Client == c.place && (f.Kind == "pause" || f.Kind == "suspend") }
+	if slices.ContainsFunc(p.Faults, func(f Fault) bool { return halts(f) && f.At < c.born+limit }) {
 		return 2 * limit
 	}
 	return limit

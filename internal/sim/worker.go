@@ -191,7 +191,7 @@ func (c *worker) acquireAndHold(d *dice, cl claim, timeout, limit time.Duration,
 	var lease *redlock.Lease
 	var running time.Duration
 	c.world.locked(func() { running = began - c.born - c.away })
-	if connect := c.world.plan.connectLimit(c.place); running < connect && limit >= 0 { // the call may wait for the initial connections
+	if connect := c.connectLimit(); running < connect && limit >= 0 { // the call may wait for the initial connections
 		limit += connect
 	}
 	err := c.timed("acquire", limit, func() (err error) {
