@@ -9,7 +9,7 @@ import (
 
 // encodeResponse returns the recorded response in its stored form. If the response is too large or
 // is gRPC, the result is a tombstone, which keeps only the status and the Location header.
-func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
+func (i *idempotent) encodeResponse(c guardCall, rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.allowed)
 	if i.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
