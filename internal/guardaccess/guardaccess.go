@@ -50,6 +50,10 @@ const StepExpire = "expire"
 // format, so its value must not change.
 const WindowedPrefix = "\x1fkeyless-"
 
+// ExpiryGrace is how long a windowed record in PostgreSQL outlasts its expiry, for duplicates that
+// were delayed.
+const ExpiryGrace = time.Minute
+
 type noReconcilerKey struct{}
 
 // WithoutReconciler marks the context of a trace event about an unknown outcome that the Guard
