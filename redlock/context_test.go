@@ -106,6 +106,32 @@ func TestReentrantAcquireFailsImmediately(t *testing.T) {
 	})
 }
 
+// countingStringer counts the calls of its String method, which in an application could block.
+type countingStringer struct{ calls int }
+
+func (s *countingStringer) String() string {
+	s.calls++
+	return ".WithoutCancel"
+}
+
+func TestNestedAcquireFormatsNoValueOfItsContext(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		type sessionKey struct{}
+		session := new(countingStringer)
+		err := l.Do(context.WithValue(t.Context(), sessionKey{}, session), "a", func(ctx context.Context, _ *Lease) error {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, err := l.Acquire(ctx, "a")
+			return err
+		})
+		if !errors.Is(err, errReentrant) || errors.Is(err, context.DeadlineExceeded) || session.calls != 0 {
+			t.Errorf("got error %v after %d calls of String, want an immediate refusal and no call", err, session.calls)
+		}
+	})
+}
+
 func TestLeaseContextIsCanceledBeforeExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
