@@ -55,11 +55,11 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 
 // validate rejects RunDegraded, a Do inside another transactional execution, and a done ctx.
 func (c *txCall) validate(ctx context.Context) error {
-	outer, _ := guardaccess.ScopeOf(ctx).(*txScope)
+	outer := guardaccess.ScopeOf(ctx)
 	switch {
 	case c.request.RunDegraded:
 		return invalidf("Request.RunDegraded is set: a transactional guard cannot run an operation without its database")
-	case outer != nil && outer.isRunning():
+	case outer != nil && outer.Running() != nil:
 		return invalidf("nested Do: a second transaction would commit separately and could deadlock the pool; write through the enclosing one")
 	case ctx.Err() != nil:
 		return contextError(ctx)

@@ -23,7 +23,7 @@ type txScope struct {
 	returned bool       // the operation has returned
 	waiting  bool       // Hold is waiting for locks
 	locks    *heldLocks // the locks taken by pgstore.Hold; nil until it succeeds
-	mistake  error      // how the operation misused Hold; if set, it forces a rollback
+	mistake  error      // how the operation misused a lock; if set, it forces a rollback
 }
 
 // A txOutcome says whether an operation's writes are committed, are not, or may yet be.
@@ -143,14 +143,26 @@ func (s *txScope) markReturned() {
 	s.returned = true
 }
 
-// isRunning reports whether the operation's function has yet to return. It locks s.mu.
-func (s *txScope) isRunning() bool {
+// Running returns the operation's context, or nil if its function has returned.
+func (s *txScope) Running() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.returned
+	if s.returned {
+		return nil
+	}
+	return s.ctx
 }
 
-// checkCommit returns an error if the operation misused Hold or lost a lock, and so must not
+// Forbid forces a rollback because of m, unless the operation has returned.
+func (s *txScope) Forbid(m guardaccess.HoldMistake) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.returned {
+		s.mistake = invalidf("%w", m)
+	}
+}
+
+// checkCommit returns an error if the operation misused or lost a lock, and so must not
 // commit. The operation must have returned, so that the fields no longer change.
 func (s *txScope) checkCommit() error {
 	if s.mistake != nil {

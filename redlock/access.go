@@ -31,6 +31,8 @@ func (a access) NodeTimeout() time.Duration  { return a.l.cfg.NodeTimeout }
 func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
 func (a access) CheckKey(key string) error   { return a.l.checkKey(key) }
 
+func (a access) CheckOutsideTx(ctx context.Context) error { return a.l.checkOutsideTx(ctx) }
+
 // Retries returns the failed calls of jobs.Once, which tell a retry from a new tick.
 func (a access) Retries() *jobcall.Retries { return &a.l.jobRetries }
 
@@ -125,6 +127,7 @@ func (a access) WithoutNotice() *Locker {
 // is never renewed, but only has to stay valid until the job's own lock is acquired.
 func (a access) ForClaims(hold time.Duration) *Locker {
 	derived := a.l.WithoutFencing()
+	derived.forClaims = true
 	derived.ttl = min(hold, a.l.cfg.MaxTTL)
 	derived.nodeTimeout, derived.notice = min(derived.nodeTimeout, derived.ttl/2), protocol.Notice(derived.ttl)
 	return derived

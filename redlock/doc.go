@@ -42,9 +42,8 @@
 // If the work can ignore its context, also check the error of Release, which is [ErrLost]
 // if the lock was lost meanwhile. Do makes that check itself.
 //
-// Behind pgstore's transactional guard, both Do and a deferred Release would free the lock
-// before the commit. Use [github.com/quorumlock/quorumlock/idempotency/pgstore.Hold] there
-// instead.
+// Behind pgstore's transactional guard, which commits after the handler, take locks with
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Hold] instead.
 //
 // # Modes
 //

@@ -14,9 +14,17 @@ import (
 //
 //	leases, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42")
 //
+// Inside an operation, the Guard refuses other locks in two ways, unless their leases have fencing tokens:
+//
+//   - Acquiring with the operation's context fails with redlock.ErrInvalid, and forces a rollback.
+//     Exempt are a BestEffort Locker, a context that may outlive the operation, and code that runs
+//     after it. For a lock that protects no data of the transaction, pass context.WithoutCancel(ctx),
+//     and limit the wait with WithMaxWait.
+//   - Calling [Tx] or [TxPgx] with the context that Locker.Do gave its function forces a rollback.
+//
 // Call Hold before reading the data that the lock protects, and while no Rows are open. The leases
 // are renewed and released automatically, also after a panic; do not release them. Locks are not
-// re-entrant, so the operation must not also pass these keys to Locker.Do.
+// re-entrant, so the operation must not lock these keys again.
 //
 // The context limits only the wait, during which the operation occupies its connection. If the
 // keys cannot be acquired, Hold returns the Locker's error, and the transaction remains usable.

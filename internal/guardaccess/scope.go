@@ -14,6 +14,12 @@ type Scope interface {
 	// Hold implements pgstore.Hold.
 	Hold(ctx context.Context, lock LockFunc) error
 
+	// Running returns the operation's context, or nil if the operation has returned.
+	Running() context.Context
+
+	// Forbid forces a rollback because of m, unless the operation has returned.
+	Forbid(m HoldMistake)
+
 	// AfterCommit implements pgstore.AfterCommit, for a function that does not panic.
 	AfterCommit(ctx context.Context, f func(context.Context))
 }
@@ -31,7 +37,8 @@ var (
 	ErrLockEnded = errors.New("pgstore: a lease of Hold ended before the commit")
 )
 
-// A HoldMistake is a misuse of pgstore.Hold, which forces a rollback. HTTP clients see its text.
+// A HoldMistake is a misuse of pgstore.Hold, or a lock taken without it, which forces a rollback.
+// HTTP clients see its text.
 type HoldMistake string
 
 func (m HoldMistake) Error() string { return "the operation " + string(m) }

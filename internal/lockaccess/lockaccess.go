@@ -40,6 +40,8 @@ type Access[L any] interface {
 
 	// CheckKey returns ErrInvalid if key cannot be locked.
 	CheckKey(key string) error
+	// CheckOutsideTx returns ErrInvalid if a lock taken with ctx would end before a guard's commit.
+	CheckOutsideTx(ctx context.Context) error
 	// HeldError returns an AttemptError for key that wraps ErrHeld.
 	HeldError(key string) error
 	// LatestFailure returns why the calls that wait for key have not got it, or nil.

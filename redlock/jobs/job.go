@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -33,8 +34,8 @@ type job struct {
 // A lockedFunc is a function that runs while its lease holds a lock.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// newJob returns a job for Once or Ensure, which set j.call, or an error if key or fn is invalid.
-func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
+// newJob returns a job for Once or Ensure, which set j.call, or an error if ctx, key or fn is invalid.
+func newJob(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
 	switch {
 	case key == "":
 		return nil, fmt.Errorf("jobs: key is empty%.0w", redlock.ErrInvalid)
@@ -44,7 +45,7 @@ func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFun
 	j := &job{callerAccess: lockaccess.To(locker), key: key, hold: hold, fn: fn}
 	j.locker = j.callerAccess.WithoutMaxWait()
 	j.access = lockaccess.To(j.locker)
-	return j, j.access.CheckKey(key)
+	return j, cmp.Or(j.access.CheckKey(key), j.access.CheckOutsideTx(ctx))
 }
 
 // checkHold returns an error unless d, the hold or period called name, is from 100 ms to 32 days.
