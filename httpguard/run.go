@@ -67,11 +67,13 @@ type Run struct {
 // without a key has a Run too. Its Key.Value is random and new for each
 // execution. With a transactional guard, its Key.Principal may be empty.
 func RunOf(ctx context.Context) *Run {
-	run, _ := ctx.Value(runKey{}).(*Run)
+	run, _ := ctx.Value(runKey).(*Run)
 	return run
 }
 
-type runKey struct{} // the context key of a *Run
+// runKey is the context key of a *Run. It is a string, because a gin.Context finds no other keys.
+// Programs have copies of the Gin adapter, so its value must not change.
+const runKey = "quorumlock.run"
 
 // runHandler calls next, which writes to rec, with a Run for ex, and returns that Run. A panic discards the buffer.
 func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r *http.Request, next http.Handler) *Run {
@@ -82,7 +84,8 @@ func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r
 		}
 	}()
 	run := &Run{Execution: ex}
-	serveCopy(next, rec, r.WithContext(context.WithValue(ctx, runKey{}, run)))
+	//lint:ignore SA1029 see runKey
+	serveCopy(next, rec, r.WithContext(context.WithValue(ctx, runKey, run)))
 	returned = true
 	return run
 }

@@ -22,7 +22,7 @@ func renderErrors(c *gin.Context) {
 }
 
 func placeOrder(c *gin.Context) {
-	ctx := c.Request.Context() // pgstore.Tx(c) would be nil
+	ctx := c.Request.Context()
 	_, err := pgstore.Tx(ctx).ExecContext(ctx, "INSERT INTO orders (customer) VALUES ($1)", c.GetString("user"))
 	if err != nil {
 		c.Error(err) // rolls back, so a retry runs

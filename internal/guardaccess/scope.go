@@ -43,15 +43,18 @@ type HoldMistake string
 
 func (m HoldMistake) Error() string { return "the operation " + string(m) }
 
-type scopeKey struct{}
+// scopeKey is the context key of a Scope. It is a string, because a gin.Context finds no other
+// keys. Programs have copies of the Gin adapter, so its value must not change.
+const scopeKey = "quorumlock.transaction"
 
 // WithScope returns a context that carries s, which may be nil.
 func WithScope(ctx context.Context, s Scope) context.Context {
-	return context.WithValue(ctx, scopeKey{}, s)
+	//lint:ignore SA1029 see scopeKey
+	return context.WithValue(ctx, scopeKey, s)
 }
 
 // ScopeOf returns the Scope of ctx, or nil.
 func ScopeOf(ctx context.Context) Scope {
-	s, _ := ctx.Value(scopeKey{}).(Scope)
+	s, _ := ctx.Value(scopeKey).(Scope)
 	return s
 }

@@ -19,7 +19,7 @@ type contextKey struct{}
 
 // Idempotent returns [httpguard.Idempotent] as Gin middleware, with user in place of cfg.Principal.
 // Install it after Recovery, compression and authentication, and before middleware that renders
-// c.Errors. Handlers find the guard's context in c.Request.Context().
+// c.Errors. Both c and c.Request.Context() carry the guard's transaction.
 func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig, user func(*gin.Context) string) (gin.HandlerFunc, error) {
 	cfg.Principal = func(r *http.Request) string {
 		return user(r.Context().Value(contextKey{}).(*gin.Context))
@@ -55,6 +55,11 @@ func runHandlers(c *gin.Context, w http.ResponseWriter, r *http.Request) bool {
 	if httpguard.RunOf(r.Context()) == nil {
 		c.Next()
 		return false
+	}
+	for _, key := range []string{"quorumlock.run", "quorumlock.transaction"} { // for handlers that pass c as a context
+		earlier, _ := c.Get(key)
+		defer c.Set(key, earlier)
+		c.Set(key, r.Context().Value(key))
 	}
 	outer := c.Writer
 	inner := &writer{ResponseWriter: outer, guard: w, size: -1}
