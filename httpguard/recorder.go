@@ -37,6 +37,7 @@ type recorder struct {
 	sent           bool         // the response is no longer withheld: sending it to the client has started
 
 	answered      bool // the handler has written a status or a body
+	failedLate    bool // a later status was 500, as from middleware that has recovered a panic
 	discardWrites bool // the guard has written a problem, to which a router must not append
 	passThrough   bool // the handler panicked or wrote nothing, so later calls bypass the buffer
 
@@ -66,7 +67,7 @@ func (r *recorder) Header() http.Header {
 	return r.header
 }
 
-// WriteHeader records the first final status, and ignores later ones. Informational responses, such
+// WriteHeader records the first final status, and sends no later one. Informational responses, such
 // as 103 Early Hints, are sent immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
 	if r.passThrough {
@@ -74,6 +75,7 @@ func (r *recorder) WriteHeader(status int) {
 		return
 	}
 	if r.status != 0 {
+		r.failedLate = r.failedLate || status == http.StatusInternalServerError
 		return
 	}
 	switch {

@@ -77,6 +77,8 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	effect := i.decideEffect(c, run, rec.status)
 	success := rec.status < http.StatusBadRequest
 	switch {
+	case success && rec.failedLate:
+		return mistake(fmt.Sprintf("reported status 500 after status %d, as after a recovered panic", rec.status))
 	case success && effect == Final:
 		return nil
 	case success:

@@ -102,6 +102,8 @@ func TestTxGuardResponseMatchesWhatCommitted(t *testing.T) {
 		{"SELECT 1/0, 502", 0, 502, "", 0, runs},
 		{"201, panic", 0, 500, "panicked", 0, runs},
 		{"Final, 201, panic", 0, 500, "panicked", 0, runs},
+		{"201, 504", 0, 201, "", 1, replays}, // as from chi's Timeout
+		{"Final, 201, 500", 0, 201, "", 1, replays},
 		{"Final, 402", 0, 402, "", 1, replays},
 		{"Final, 500", 0, 500, "", 1, replays},
 		{"NoEffect, 409", 0, 409, "", 0, runs},
@@ -113,6 +115,8 @@ func TestTxGuardResponseMatchesWhatCommitted(t *testing.T) {
 		{"NoEffect, 201", 0, 500, rollback, 0, runs},
 		{"Ambiguous, 302", 0, 500, rollback, 0, runs},
 		{"201", httpguard.NoEffect, 500, rollback, 0, runs},
+		{"201, 500", 0, 500, "status 500 after status 201", 0, runs},
+		{"write, 500", 0, 500, "status 500 after status 200", 0, runs},
 		{"return", 0, 500, "no response", 0, runs},
 		{"Final", 0, 500, "no response", 0, runs},
 		{"201, write, flush, write", 0, 500, "MaxResponse (1000 bytes)", 0, runs},

@@ -107,9 +107,14 @@ func (w *writer) Size() int                   { return w.size }
 func (w *writer) Written() bool               { return w.size >= 0 }
 
 func (w *writer) WriteHeader(status int) {
-	if status > 0 && !w.Written() { // c.Redirect passes -1
-		w.status = status
+	if status <= 0 { // c.Redirect passes -1
+		return
 	}
+	if w.Written() {
+		w.guard.WriteHeader(status) // the guard rolls back after Recovery's 500
+		return
+	}
+	w.status = status
 }
 
 func (w *writer) WriteHeaderNow() {
