@@ -173,6 +173,11 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 	return err
 }
 
+// isTruncated reports whether the buffered body is shorter than its Content-Length.
+func (r *recorder) isTruncated() bool {
+	return bodyAllowed(r.status) && int64(r.body.Len()) < r.declaredLength
+}
+
 // isSilent reports whether the handler has neither written nor flushed a response.
 func (r *recorder) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 
@@ -208,7 +213,7 @@ func (r *recorder) finish() {
 }
 
 // response returns the handler's response for storing, with the headers in allowed. complete is
-// false if the body exceeded the limit and was streamed.
+// false if the body exceeded the limit and was streamed, or is shorter than its Content-Length.
 func (r *recorder) response(allowed map[string]bool) (response Response, complete bool) {
 	r.setDefaultStatus()
 	response = Response{r.status, storedHeader(r.before, r.snapshot, allowed), r.body.Bytes()}
@@ -221,7 +226,7 @@ func (r *recorder) response(allowed map[string]bool) (response Response, complet
 	if r.flushedAt >= 0 {
 		response.Header.Set("Transfer-Encoding", "chunked")
 	}
-	return response, !r.sent
+	return response, !r.sent && !r.isTruncated()
 }
 
 // sniffContentType returns the type that net/http or compression middleware will

@@ -71,6 +71,8 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 		return mistake("answered in a protocol that reports failures with status 200")
 	case rec.overflowed:
 		return i.tooLargeMistake()
+	case rec.isTruncated():
+		return mistake("wrote a response shorter than its Content-Length")
 	case run.effect == Final:
 		return nil
 	}
