@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -42,7 +43,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 		return
 	}
 	defer removeUploads(r, r.MultipartForm)
-	rec := newTxRecorder(w, i.MaxResponse)
+	rec := newTxRecorder(w, math.MaxInt64) // nothing stores the response
 	ctx, removeKept := keepUploads(r.Context())
 	defer removeKept()
 	buffered := r.Body.(*bufferedBody)

@@ -129,7 +129,6 @@ func TestTxGuardResponseMatchesWhatCommitted(t *testing.T) {
 		{"Final, declare, 201", 0, 500, "Content-Length", 0, runs},
 		{"return", 0, 500, "no response", 0, runs},
 		{"Final", 0, 500, "no response", 0, runs},
-		{"201, write, flush, write", 0, 500, "MaxResponse (1000 bytes)", 0, runs},
 		{"SELECT 1/0, 201", 0, 500, "failed statement", 0, runs},
 		{"SELECT 1/0, Final, 402", 0, 500, "failed statement", 0, runs},
 		{"tx.Commit, 201", 0, 500, ended, 1, refused},
@@ -188,6 +187,27 @@ func TestTxGuardAppliesSmallerMaxResponseIncludingHeaders(t *testing.T) {
 		wantResponse(t, post(h, "k"), 500, "MaxResponse (1000 bytes)")
 	}
 	s.wantOrders(t, "k", 0)
+}
+
+func TestTxGuardLimitsOnlyStoredResponses(t *testing.T) {
+	const size = 3 << 20
+	s := newShop(t, directDrivers[0])
+	g := s.guard(t, 1, pgstore.TxConfig{})
+	export := func(w http.ResponseWriter, r *http.Request) {
+		s.scripted(t, "k", "201, flush")(w, r)
+		w.Write(make([]byte, size))
+	}
+	h := protect(t, g, httpguard.IdempotentConfig{}, export)
+	wantResponse(t, post(h, "k"), 500, "MaxResponse (1048576 bytes)")
+	wantResponse(t, post(protect(t, g, httpguard.IdempotentConfig{KeylessWindow: time.Minute}, export), ""), 500, "MaxResponse")
+	s.wantOrders(t, "k", 0)
+	if w := post(h, ""); w.Code != 201 || w.Body.Len() != size {
+		t.Errorf("got status %d and %d bytes without a key, want 201 and %d", w.Code, w.Body.Len(), size)
+	}
+	s.wantOrders(t, "k", 1)
+
+	s.atCommit(t, "RAISE EXCEPTION 'refused'")
+	wantResponse(t, post(h, ""), 503, "nothing was saved") // the response still waits for the commit
 }
 
 func TestTxGuardSendsNoSuccessIfCommitFails(t *testing.T) {
