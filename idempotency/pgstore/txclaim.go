@@ -29,20 +29,32 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 // returns the transaction only if the outcome is Created, or a Replay that must wait for a standby.
 // A record that expired less than expiryGrace() ago still counts.
 func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
-	tx, err := s.begin(ctx, s.isolation)
-	if err != nil {
-		return nil, idempotency.Claim{}, err
-	}
-	claim, err := s.claimIn(ctx, tx, r, tombstone, expiryGrace)
-	if claim.Outcome == idempotency.Replay && claim.needsStandby {
-		replay, err := s.beginReplay(ctx, tx, r)
-		return replay, claim.Claim, err
-	}
-	if err != nil || claim.Outcome != idempotency.Created {
+	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
+	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
+	for attempt := range maxAttempts {
+		// Begin each attempt through the pool, because a wrapper may prepare the operation's transaction.
+		tx, err := s.begin(ctx, s.isolation)
+		if err != nil {
+			return nil, idempotency.Claim{}, err
+		}
+		statement, args := s.stmts.claim, record
+		if attempt > 0 {
+			statement, args = s.stmts.claimExpired, append(record, micros(expiryGrace()))
+		}
+		claim, err := s.claimIn(ctx, tx, r, expiryGrace, statement, args)
+		if claim.Outcome == idempotency.Replay && claim.needsStandby {
+			replay, err := s.beginReplay(ctx, tx, r)
+			return replay, claim.Claim, err
+		}
+		if err == nil && claim.Outcome == idempotency.Created {
+			return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim.Claim, nil
+		}
 		tx.rollback(ctx)
-		return nil, claim.Claim, addRemedy(err)
+		if !errors.Is(err, errMayBeFree) {
+			return nil, claim.Claim, addRemedy(err)
+		}
 	}
-	return &operationTx{driverTx: tx, claim: &r, finish: s.stmts.finish}, claim.Claim, nil
+	return nil, firstAttempt(idempotency.InProgress).Claim, nil
 }
 
 // A txClaim is the result of claiming a key in a transaction.
@@ -51,44 +63,36 @@ type txClaim struct {
 	needsStandby bool // the record's commit had to wait for a standby, so its replay must too
 }
 
-// claimIn claims the key in tx, or reports why it is taken.
-func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (txClaim, error) {
-	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
-	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
-	statement, args := s.stmts.claim, record
-	for attempt := 1; ; attempt++ {
-		n, err := tx.exec(ctx, statement, args...)
-		raced := sqlState(err) == "40001" // the record changed after the snapshot was taken
-		if err != nil && !raced {
-			return txClaim{}, err
-		}
-		if n == 1 {
-			return firstAttempt(idempotency.Created), execLast(ctx, tx, setSavepoint)
-		}
+// errMayBeFree indicates that a claim has failed, but may succeed in a new transaction.
+var errMayBeFree = errors.New("pgstore: the key may be free")
 
-		// Read even if another call holds the key's advisory lock: it may be just another replay.
-		claim, err := s.readDuplicate(ctx, tx, r, expiryGrace)
-		if !errors.Is(err, idempotency.ErrNotFound) {
-			return claim, err
-		}
-		if attempt == maxAttempts {
-			return firstAttempt(idempotency.InProgress), nil
-		}
-		mayBeFree := raced || errors.Is(err, errExpired)
-		if !mayBeFree {
-			// Either a record is not yet committed, or it was just deleted or rolled back.
-			if err := tx.queryRow(ctx, []any{&mayBeFree}, s.stmts.tryLock, r.Key.String()); err != nil {
-				return txClaim{}, err
-			}
-		}
-		if !mayBeFree {
-			return firstAttempt(idempotency.InProgress), nil
-		}
-		if _, err := tx.exec(ctx, restartAt(s.isolation)); err != nil {
+// claimIn claims the key in tx by executing statement with args, or reports why the key is taken.
+func (s *txStore) claimIn(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, expiryGrace func() time.Duration, statement string, args []any) (txClaim, error) {
+	n, err := tx.exec(ctx, statement, args...)
+	raced := sqlState(err) == "40001" // the record changed after the snapshot was taken
+	if err != nil && !raced {
+		return txClaim{}, err
+	}
+	if n == 1 {
+		return firstAttempt(idempotency.Created), execLast(ctx, tx, setSavepoint)
+	}
+
+	// Read even if another call holds the key's advisory lock: it may be just another replay.
+	claim, err := s.readDuplicate(ctx, tx, r, expiryGrace)
+	if !errors.Is(err, idempotency.ErrNotFound) {
+		return claim, err
+	}
+	mayBeFree := raced || errors.Is(err, errExpired)
+	if !mayBeFree {
+		// Either a record is not yet committed, or it was just deleted or rolled back.
+		if err := tx.queryRow(ctx, []any{&mayBeFree}, s.stmts.tryLock, r.Key.String()); err != nil {
 			return txClaim{}, err
 		}
-		statement, args = s.stmts.claimExpired, append(record, micros(expiryGrace()))
 	}
+	if mayBeFree {
+		return txClaim{}, errMayBeFree
+	}
+	return firstAttempt(idempotency.InProgress), nil
 }
 
 // execLast executes the last statement before the operation starts, and fails if ctx is done by
