@@ -28,6 +28,7 @@ type instanceConfig struct {
 	Protection          protection
 	Driver, DSN, Schema string
 	Masters             *masters // if not nil, the instance runs serviceHandler
+	Wallet              bool     // the instance runs walletHandler instead
 }
 
 type protection string
@@ -69,6 +70,9 @@ func serveInstance(encoded string) error {
 	}
 	if c.Masters != nil {
 		build = c.serviceHandler
+	}
+	if c.Wallet {
+		build = c.walletHandler
 	}
 	handler, err := build(&shop{schema: c.Schema})
 	if err != nil {
