@@ -45,7 +45,7 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	c := guardCall{guard: i.windowGuard, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
 	// Add the path, which can name the resource: a custom Operation and Fingerprint may both omit it.
-	identity := fmt.Appendf(nil, "%s %s %s", r.Method, r.URL.EscapedPath(), c.Fingerprint)
+	identity := fmt.Appendf(nil, "%s %s %s", r.Method, keylessPath(r, i.PathAliases), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
 	rewindBody(r, buffered)
 	i.runOrReplay(w, r, c, next)

@@ -18,15 +18,16 @@ func (i *idempotent) encodeResponse(c guardCall, rec *recorder) idempotency.Resu
 	result := response.Result()
 	fits := complete && int64(len(result.Response)) <= i.MaxResponse
 	if fits && !isGRPC(rec.snapshot) {
+		if marked := c.path.addTo(result.Response); int64(len(marked)) <= i.MaxResponse {
+			result.Response = marked
+		}
 		return result
 	}
 	tombstone := Response{Status: response.Status, Header: http.Header{}}
 	if location := response.Header.Get("Location"); location != "" {
 		tombstone.Header.Set("Location", location)
 	}
-	result = tombstone.Result()
-	result.Tombstone = true
-	return result
+	return idempotency.Result{Response: c.path.addTo(tombstone.Result().Response), Tombstone: true}
 }
 
 // replay writes the stored response to w.
