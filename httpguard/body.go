@@ -42,8 +42,8 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 		return nil, r, err
 	}
 	buffered := r.WithContext(r.Context())
-	buffered.GetBody = func() (io.ReadCloser, error) { return &bufferedBody{bytes.NewReader(body), body}, nil }
-	buffered.Body, _ = buffered.GetBody()
+	// Do not set GetBody, or http.Transport would resend a proxied request that has a key.
+	buffered.Body = &bufferedBody{bytes.NewReader(body), body}
 	buffered.ContentLength = int64(len(body))
 	buffered.TransferEncoding = nil
 	return body, buffered, nil

@@ -187,14 +187,6 @@ func TestHandlerReadsTheWholeBody(t *testing.T) {
 		if err != nil || r.ContentLength != int64(len(body)) {
 			t.Errorf("%d bytes, ContentLength %d, %v", len(body), r.ContentLength, err)
 		}
-		again, err := r.GetBody()
-		if err != nil {
-			t.Fatal(err)
-		}
-		twice, _ := io.ReadAll(again)
-		if !bytes.Equal(body, twice) {
-			t.Errorf("GetBody returned %q", twice)
-		}
 		w.Write(body)
 	})), false)
 	a, err := trySend(t.Context(), s, "POST", "/orders", io.MultiReader(strings.NewReader("chun"), strings.NewReader("ked")))
