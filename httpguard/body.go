@@ -74,7 +74,7 @@ func rewindBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// rewindUnlessReplaced lets the handler read the body after a custom Operation or Fingerprint: it
+// rewindUnlessReplaced lets the handler read the body after a custom Operation: it
 // calls rewindBody if r.Body is still buffered or is an http.MaxBytesReader. It keeps any other
 // replacement: the handler may rely on its type, and it may be empty on purpose.
 func rewindUnlessReplaced(r *http.Request, buffered *bufferedBody) {

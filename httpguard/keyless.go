@@ -44,6 +44,7 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	buffered := r.Body.(*bufferedBody)
 	c := guardCall{guard: i.windowGuard, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
+	rewindBody(r, buffered) // for Operation
 	// Add the path, which can name the resource: a custom Operation and Fingerprint may both omit it.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, keylessPath(r, i.PathAliases), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
