@@ -30,8 +30,9 @@ func (n *normalization) normalizeMultipart(boundary string, body []byte) (text [
 	in := multipart.NewReader(bytes.NewReader(body), boundary)
 	for i := 0; ; i++ {
 		part, err := in.NextRawPart()
-		if err == io.EOF {
-			return text, opaque, true
+		if err == io.EOF { // also returned if the body ends inside a part's header
+			final := []byte("\n--" + boundary + "--")
+			return text, opaque, bytes.Contains(body, final) || bytes.HasPrefix(body, final[1:])
 		}
 		if err != nil || i == maxParts {
 			return nil, false, false

@@ -78,3 +78,34 @@ func TestOpaquePartIsNotComparable(t *testing.T) {
 		})
 	}
 }
+
+func TestTruncatedMultipartIsComparedByteForByte(t *testing.T) {
+	const first = "--x\r\nContent-Disposition: form-data; name=a\r\n\r\nnot the end: --x--\r\n--xy--\r\n"
+	const second = "--x\r\nContent-Disposition: form-data; name=b\r\nContent-Type: text/plain\r\n\r\n2\r\n"
+	const nested = "--y\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n%s\r\n--y--"
+	for boundary, layout := range map[string]string{"x": "%s", "y": nested} {
+		for n := range len(second) {
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			send := func(key, body string) answer {
+				r := encodedBody{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(layout, body)}.request("/orders")
+				r.Header.Set("Idempotency-Key", key)
+				return record(s.handler, r)
+			}
+			isOrder(t, send("complete", first+"--x--\r\n"), false)
+			wantProblem(t, send("complete", first+second[:n]), http.StatusUnprocessableEntity, "not-comparable")
+			isOrder(t, send("truncated", first+second[:n]), false)
+			isOrder(t, send("truncated", first+second[:n]), true)
+		}
+	}
+}
+
+func TestEndingsOfCompleteMultipartMatch(t *testing.T) {
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	for i, body := range []string{
+		"--x\r\n\r\n1\r\n--x--", "--x\r\n\r\n1\r\n--x--\r\n", "--x\r\n\r\n1\r\n--x-- \t\r\nepilogue", "--x\n\n1\n--x--\n",
+	} {
+		r := encodedBody{"multipart/mixed; boundary=x", "", body}.request("/orders")
+		r.Header.Set("Idempotency-Key", "k1")
+		isOrder(t, record(s.handler, r), i > 0)
+	}
+}
