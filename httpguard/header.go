@@ -12,7 +12,9 @@ import (
 // storable is the set of headers stored by default. They describe the result
 // rather than a particular HTTP exchange.
 var storable = headerSet("Content-Type", "X-Content-Type-Options", "Content-Language", "Content-Encoding", "Content-Disposition",
-	"Content-Location", "Location", "Etag", "Last-Modified", "Link", "Vary")
+	"Content-Location", "Location", "Etag", "Last-Modified", "Link", "Vary", "Cache-Control", "Retry-After", "Operation-Location",
+	"Hx-Location", "Hx-Push-Url", "Hx-Redirect", "Hx-Refresh", "Hx-Replace-Url", "Hx-Reselect", "Hx-Reswap", "Hx-Retarget",
+	"Hx-Trigger", "Hx-Trigger-After-Settle", "Hx-Trigger-After-Swap")
 
 // unstorable is the set of headers that are never replayed, even if IdempotentConfig.StoreHeaders
 // lists them, because they are specific to a connection, time, trace or session.

@@ -410,3 +410,33 @@ func TestHandlerKeepsValuesThatMiddlewareAddedMeanwhile(t *testing.T) {
 		}
 	}
 }
+
+func TestReplayKeepsHeadersThatDirectTheClient(t *testing.T) {
+	kept := []string{
+		"Cache-Control", "Retry-After", "Operation-Location", "HX-Location", "HX-Push-Url", "HX-Redirect", "HX-Refresh", "HX-Replace-Url",
+		"HX-Reswap", "HX-Retarget", "HX-Reselect", "HX-Trigger", "HX-Trigger-After-Settle", "HX-Trigger-After-Swap",
+	}
+	unknown := []string{"X-Api-Key", "HX-Secret"}
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		for _, name := range kept {
+			w.Header().Set(name, "value of "+name)
+		}
+		for _, name := range unknown {
+			w.Header().Set(name, "secret")
+		}
+		created(w, r)
+	}
+	isOrder(t, s.post(), false)
+	again := s.post()
+	isOrder(t, again, true)
+	for _, name := range kept {
+		if got := again.header.Get(name); got != "value of "+name {
+			t.Errorf("the replay's %s is %q", name, got)
+		}
+	}
+	_, stored, err := s.guard.Lookup(t.Context(), idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"})
+	if err != nil || bytes.Contains(stored.Response, []byte("secret")) {
+		t.Errorf("Lookup = %q, %v, want no unknown header", stored.Response, err)
+	}
+}
