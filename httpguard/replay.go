@@ -50,6 +50,12 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, c guardCall,
 	if length != nil {
 		response.Header["Content-Length"] = length
 	}
+	if !decompressIfRefused(&response, r, i.MaxResponse) {
+		p := replayUnavailableProblem(response.Header.Get("Location"))
+		p.detail = "The request was already processed. To get its response, repeat it with the original Accept-Encoding."
+		p.write(w, r, i.DocsURL)
+		return
+	}
 	w.Header().Set(i.ReplayHeader, "true")
 	response.Send(w) // ignore the error: the client may have disconnected
 	if flushed {     // omit Content-Length, as the original response did
