@@ -99,6 +99,37 @@ func TestStoredKeylessRedisRecordsKeepTheirEffect(t *testing.T) {
 	})
 }
 
+// Since format 8, a response is for the path that its client sent. Older ones match any prefix.
+func TestStoredResponsesKeepTheirPath(t *testing.T) {
+	pgproc.Require(t)
+	t.Parallel()
+	forEachSince(t, firstFormat["tx"], func(t *testing.T, format past.Format) {
+		db := restoreRecentRows(t, storedFile(format, "tx-sealed.sql"))
+		stripped := http.StripPrefix("/v2", newCheckout(t, newTxGuard(t, db, true)))
+		for status, r := range map[int]scene.Request{201: scene.Committed, 402: scene.Rejected} {
+			r.Target = "/v2" + r.Target
+			if format.Version < firstFormat["path"] {
+				checkReplay(t, stripped, r, status)
+			} else if got := r.Send(stripped, r.Body); got.Code != 422 {
+				t.Errorf("%s: another path got %d %s, want 422", r.Name, got.Code, got.Body)
+			}
+		}
+	})
+}
+
+func TestStoredKeylessRecordOfStrippedPathKeepsItsName(t *testing.T) {
+	redisproc.Require(t)
+	t.Parallel()
+	forEachSince(t, firstFormat["path"], func(t *testing.T, format past.Format) {
+		server := restoreRecentHashes(t, storedFile(format, "keyless.redis"))
+		keyless := scene.WithoutKey(newStoreCheckout(t, redisstore.New(server, redisstore.Config{})))
+		checkReplay(t, http.StripPrefix("/orders", keyless), scene.Committed, 201)
+		other := scene.Committed
+		other.Target = "/shipments/committed"
+		checkRuns(t, http.StripPrefix("/shipments", keyless), other, other.Body, 201)
+	})
+}
+
 // If two versions took different locks, a duplicate would hold a connection while it waits
 // for the other version's uncommitted row.
 func TestStoredAdvisoryLockKeepsItsKey(t *testing.T) {

@@ -28,6 +28,7 @@ var firstFormat = map[string]int{
 	"tx": 5, "advisory": 5, "keyless": 5,
 	"tx-marked": 6,
 	"claim":     7,
+	"path":      8,
 }
 
 // forEachStored runs f as a subtest for each format that has a fixture of the given kind,

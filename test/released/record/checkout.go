@@ -100,7 +100,8 @@ func storeKeyless(store idempotency.Store) error {
 		return err
 	}
 	keyless := scene.WithoutKey(checkout)
-	return errors.Join(sendRequests(keyless, 201, scene.Keyless...), sendRequests(keyless, 500, scene.Failed))
+	strippedErr := sendRequests(http.StripPrefix("/orders", keyless), 201, scene.Committed)
+	return errors.Join(sendRequests(keyless, 201, scene.Keyless...), sendRequests(keyless, 500, scene.Failed), strippedErr)
 }
 
 // sendRequests sends each request to handler, and fails unless it gets the given status.

@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', 'FS7GHRXX4DXI672SMGC4YVRESG', '2027-01-08 10:19:23.098666+00', 1, '2027-01-08 10:19:23.096975+00', NULL, 'a program', '', '\x73026b3111fc2d1037f601d6ce1938103adc6fa20b225dadfb155c35e8dd88c7e8e6a59a5087fe908cfacce6a805cb8a888b9ee3ccae3578dac4bdc4158c1076a7e7627685d144858e871e26f70777f4af62567c9735e13a44e2d725bb2afe52d0208ca717cc96eb8f9f3c842d6de76efd217cc28735a7', '2027-01-09 10:19:24.096975+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'R4YIPJBIJXST2BUAGAIOG7NVWP', '2027-01-08 10:19:23.111591+00', 1, '2027-01-08 10:19:23.108532+00', NULL, 'a program', '', '\x73026b3157dc6a94dedce93c8108c76269cc95170e3a00a33e34d1841b600c4461e6d040126354b0509d29d4242c07d543d5725efe04c02b09e99c619c1ea41f9bf567b7b6ec2cb7e7cdda46cb3cde12f9e5b7fc667056f8a9b2928abb4f746da66979646fa175238287661544f10c85be6854cee1fe46', '2027-01-09 10:19:24.108532+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'GDDPYE5FLCTGSWBJGBGY6VP3L4', '2027-01-08 10:19:23.113493+00', 1, '2027-01-08 10:19:23.113493+00', NULL, 'a program', '', '\x73026b3100571b1ff4a3a395e52c5776eeb1ced8f4ec20a92b7d797047038c3e49', '2027-01-09 10:19:24.113493+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', 'YQ6XJCPKNL7F4RLTG3ZSP3CNNB', '2027-01-08 10:19:23.118816+00', 1, '2027-01-08 10:19:23.118113+00', NULL, 'a program', '', '\x73026b3172554085a1a50851ecb12a6209a008ec745931ad91fb0b6c0f5f7047da4f9a7e4e591129ac66bb4b8eaa93b95ceda4f48b8d997d2c4b3487f65fd78187d9abb58fcb75a22fa4ce460e67b47de6', '2027-01-09 10:19:24.118113+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', 'EZEHGVDSL6MCWJENIIYMPE7F2X', '2027-01-08 10:19:23.128422+00', 1, '2027-01-08 10:19:23.127702+00', NULL, 'a program', '', '\x73026b31ba3c2099da44e999da0e728a22910a9e56ebf238b84ee9f300168e7ea3c1e3d00e4f9577fb797b84ca51a6de705244ec127ef9f29f235b883fc7b73c98615f2a5abc497d3feedde3d2db0d3cab', '2027-01-09 10:19:24.127702+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'XMBZNEB77VRLP3UXHPXD42N5DO', '2027-01-08 10:19:23.138064+00', 1, '2027-01-08 10:19:23.137462+00', NULL, 'a program', '', '\x73026b31db018ec4e96457c5c04dd8380fcc850a252ca0d1a15950ac629187809704bc838833abb39c9d51722a2f374d8c48208374aeb577fce6d61a7cfd1f1c04af25b19503b721dbee50cc7371f24a6d', '2027-01-09 10:19:24.137462+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', 'AGLHWHRUA3WASDL5AKHSIATBO6', '2027-01-08 10:19:23.145745+00', 1, '2027-01-08 10:19:23.143066+00', NULL, 'a program', '', '\x73026b3159ba7873f398d3356f33f0b1c4e11302211b2c39efa10e171b395a813f21b0dc85cd50985e435240560cf2cce574d6b0e67861e5830ad73b777b6c4c1311094087daf1e2281bf1954f23a75d9c', '2027-01-09 10:19:24.143066+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', 'F6CAT4VO54AUSUKJYGB7UKOHN5', '2027-01-08 10:19:23.155763+00', 1, '2027-01-08 10:19:23.153728+00', NULL, 'a program', '', '\x73026b3139064b94bc2054fe99e83a6b81f63cb3fd1db9eab732a1774493536d0f3f1005bfa7a2614e97e8b46a81ec0c7d44b0ac32f2e11e4fd94a5764bdfa9e4a457be55ddc84b34264e1e58483a4d7df', '2027-01-09 10:19:24.153728+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', 'YSHIVDAHIKIWUBOE5JMB62EFFD', '2027-01-08 10:19:23.15699+00', 1, '2027-01-08 10:19:23.156517+00', NULL, 'a program', '', '\x73026b310181ace3b5235ff26bdee3cab05fce85a4b1e1615883963f1c7fd177bf4e6a368970d0f02461a2ac0c8c240285eaee9a319a721f0994e861c70e620d2353f269266fae0d3af350f40e522eea65', '2027-01-09 10:19:24.156517+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', '6BABFRH2YXSB5LE6XF2ROBHXUI', '2027-01-08 10:19:23.162764+00', 1, '2027-01-08 10:19:23.159615+00', NULL, 'a program', '', '\x73026b319f4eafbddeee69628ff0b7f56e8c69ce35c17a6184c46827a1f61c093d653f1270f75ba79f64063494f91d20a6785a065f791481fe231b45f8b2d4efe9860d73f64f54e015cf09ba93b0549a4e', '2027-01-09 10:19:24.159615+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', '7SCFHT7E7G4PFX4HNY55RWCSMY', '2027-01-08 10:19:23.180511+00', 1, '2027-01-08 10:19:23.170985+00', NULL, 'a program', '', '\x73026b31313b24bf6a25a251c5284dc205aeae64134aa6365c533b55c6814f60389e509efbd73cf7d758902bb2f4ac7a78c38b0de0ef1bbb6d1c8582713a42a250ce86fd9d03ff14db810a5e422ce4aad9', '2027-01-09 10:19:24.170985+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'H7XWABBR7IVNTDUJEUG2KJKNPF', '2027-01-08 10:19:23.187128+00', 1, '2027-01-08 10:19:23.186649+00', NULL, 'a program', '', '\x73026b3157298dee05cafec4bc4e3942d451d4ac306eeac587520ee2c1515402f865242275c356fb20aef319946be62d234e7b0a16fd703bfeff20030e2fc41163fe45bf942c718e1879493dcf09599ba2', '2027-01-09 10:19:24.186649+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'V5LTJCVRVPZWCFKB4C4LKSYDPQ', '2027-01-08 10:19:23.189144+00', 1, '2027-01-08 10:19:23.188666+00', NULL, 'a program', '', '\x73026b31ff104d4d0dc314b0b4e70daec4ed7d4ff6bb7fc553e57d6515bcd099419efadd6aabda9f3a019e1917f6a2939d71e0cf2bbb5525e2972978d2fe3ef94dd2b9b84ae9b57334ec8b710287e1bd0d', '2027-01-09 10:19:24.188666+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', 'PVRUS4RV2RI2YBWDYXA25ZFLG3', '2027-01-08 10:19:23.191752+00', 1, '2027-01-08 10:19:23.19094+00', NULL, 'a program', '', '\x73026b3120886107ab6ada1ff6c56d5b185e24826f1b1a59f4c32e73f092da74d6098c9616905b1ff59fb832f58d7ab7b8b6799a83b3ff366e738112b8b7fdc3716c3593486656c3585c0adeddfab3d2dc', '2027-01-09 10:19:24.19094+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', 'QCCUN65A2B63ZVJICYVH5LAD7O', '2027-01-08 10:19:23.197635+00', 1, '2027-01-08 10:19:23.197063+00', NULL, 'a program', '', '\x73026b31b1f9d8932dcb8fb421564795f79bfd717988deb0b9a0baf6130099a7e913d118bf9ad9e88b866e41e719dc0006845068a0c28e4e0de68b12598585be011a1560410d4d27f8828607d4037a915e', '2027-01-09 10:19:24.197063+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', 'D4EJ4RHAM3UVNAX57GXGI3FNXV', '2027-01-08 10:19:23.201243+00', 1, '2027-01-08 10:19:23.200785+00', NULL, 'a program', '', '\x73026b31492ae734bdbd7a1f3352dc2c715bb83e2cf3eedba47c89099abe3fa389917d91c67e4b0f1d0fab575720d54d67a72c2cc91f52c1d7f284825c31b2822096ee8caa2b8f26fc98f9a62621fc5afd', '2027-01-09 10:19:24.200785+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'BCGH53PMX6XD7CQWCLEFDBOWFK', '2027-01-08 10:19:23.207375+00', 1, '2027-01-08 10:19:23.206843+00', NULL, 'a program', '', '\x73026b310234000f5255b4fb519bd3faa9d9e396f39db740b197259f98668d7aecc0807eb1daed0431f243da6e1df573a55e34b63464231c2d118daca9e1d8a6ffd5b2cd5d1922d8de778a145ec2eca310', '2027-01-09 10:19:24.206843+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', 'XPX6YJ6AIYHHEK5IZHVRDCDQO7', '2027-01-08 10:19:23.211384+00', 1, '2027-01-08 10:19:23.209216+00', NULL, 'a program', '', '\x73026b3130d65eff310c91c5f92f8ddbc033c93e590c87667568a9b876a69a3ea91adb11fca2c8d3197a5dc1dee91c11ac4c1f0f90a0e6305f9bd6567a96f7bb8213706326048a07ef9735892591101981', '2027-01-09 10:19:24.209216+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', '23M4N754ZDM5WZ5UWVMO36EIWI', '2027-01-08 10:19:23.213264+00', 1, '2027-01-08 10:19:23.213264+00', NULL, 'a program', '', '\x73026b311c78b57f443dfc595d2f68c51165ae1b7d5edb9d60a2f2f6d8827e2a8c', '2027-01-09 10:19:24.213264+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
