@@ -42,8 +42,8 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 		return nil, r, err
 	}
 	buffered := r.WithContext(r.Context())
-	buffered.GetBody = func() (io.ReadCloser, error) { return &bufferedBody{bytes.NewReader(body), body}, nil }
-	buffered.Body, _ = buffered.GetBody()
+	// Do not set GetBody, or http.Transport would resend a proxied request that has a key.
+	buffered.Body = &bufferedBody{bytes.NewReader(body), body}
 	buffered.ContentLength = int64(len(body))
 	buffered.TransferEncoding = nil
 	return body, buffered, nil
@@ -74,7 +74,7 @@ func rewindBody(r *http.Request, buffered *bufferedBody) {
 	r.Body = buffered
 }
 
-// rewindUnlessReplaced lets the handler read the body after a custom Operation or Fingerprint: it
+// rewindUnlessReplaced lets the handler read the body after a custom Operation: it
 // calls rewindBody if r.Body is still buffered or is an http.MaxBytesReader. It keeps any other
 // replacement: the handler may rely on its type, and it may be empty on purpose.
 func rewindUnlessReplaced(r *http.Request, buffered *bufferedBody) {
