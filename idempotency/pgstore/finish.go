@@ -33,12 +33,11 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	for range maxAttempts {
 		var done bool
 		var prior priorRow
-		err := s.db.QueryRowContext(ctx, s.stmts.complete, r.Key.String(), string(r.Owner), response,
-			micros(r.Retention), string(r.Fingerprint), r.Attempt, began,
-		).Scan(&done, &prior.owner, &prior.state)
+		err := s.queryRow(ctx, []any{&done, &prior.owner, &prior.state}, s.stmts.complete,
+			r.Key.String(), string(r.Owner), response, micros(r.Retention), string(r.Fingerprint), r.Attempt, began)
 		switch {
 		case err != nil:
-			return 0, addRemedy(err)
+			return 0, err
 		case done && !prior.owner.Valid:
 			return idempotency.Restored, nil
 		case done:
@@ -84,7 +83,7 @@ type execFunc func(ctx context.Context, statement string, args ...any) (sql.Resu
 // completeWith stores result in the record of ex through exec, for CompleteTx and CompletePgx.
 func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
-	err := checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	err := addRemedy(checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner))))
 	if sqlState(err) == "40001" {
 		return fmt.Errorf("pgstore: %w: %s", err, renewalRemedy)
 	}
@@ -100,11 +99,11 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 	for range maxAttempts {
 		var done bool
 		var prior priorRow
-		err := s.db.QueryRowContext(ctx, s.stmts.abandon, r.Key.String(), string(r.Owner), r.Reconciled).
-			Scan(&done, &prior.owner, &prior.state)
+		err := s.queryRow(ctx, []any{&done, &prior.owner, &prior.state}, s.stmts.abandon,
+			r.Key.String(), string(r.Owner), r.Reconciled)
 		switch {
 		case err != nil:
-			return addRemedy(err)
+			return err
 		case done || !prior.owner.Valid || prior.matches(r.Owner, idempotency.StateUnknown):
 			return nil
 		case !prior.matches(r.Owner, idempotency.StateInProgress):
@@ -118,11 +117,11 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 // Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	var n int
-	err := s.db.QueryRowContext(ctx, s.stmts.resolve, resolveArgs(r)...).Scan(&n)
+	err := s.queryRow(ctx, []any{&n}, s.stmts.resolve, resolveArgs(r)...)
 	if err == nil && n == 0 {
 		return idempotency.ErrNotUnknown
 	}
-	return addRemedy(err)
+	return err
 }
 
 // resolveArgs returns the arguments of resolve.sql.
@@ -139,9 +138,9 @@ func resolveArgs(r idempotency.Resolution) []any {
 // Call it periodically with a limit such as 1,000, and repeat until it deletes
 // fewer than limit records. Multiple processes may call it concurrently.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.db.ExecContext(ctx, s.stmts.deleteExpired, limit)
+	result, err := s.exec(ctx, s.stmts.deleteExpired, limit)
 	if err != nil {
-		return 0, addRemedy(err)
+		return 0, err
 	}
 	n, err := result.RowsAffected()
 	return int(n), err

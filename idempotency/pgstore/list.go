@@ -15,7 +15,12 @@ const pageSize = 200
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for after := ""; ; {
-			names, records, err := s.readPage(ctx, after, f)
+			var names []string
+			var records []idempotency.Record
+			err := s.run(ctx, func(db querier) (err error) {
+				names, records, err = s.readPage(ctx, db, after, f)
+				return err
+			})
 			for _, r := range records {
 				if !yield(r, nil) {
 					return
@@ -34,7 +39,7 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 }
 
 // readPage reads up to pageSize records that follow after. names also includes malformed keys.
-func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter) (names []string, records []idempotency.Record, err error) {
+func (s *Store) readPage(ctx context.Context, db querier, after string, f idempotency.Filter) (names []string, records []idempotency.Record, err error) {
 	statement, state := s.stmts.list, ""
 	if f.State != 0 {
 		state = f.State.String()
@@ -42,9 +47,9 @@ func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter
 	if f.Due || f.State == idempotency.StateUnknown || f.State == idempotency.StateInProgress {
 		statement = s.stmts.listOpen
 	}
-	rows, err := s.db.QueryContext(ctx, statement, after, state, f.Due, pageSize)
+	rows, err := db.QueryContext(ctx, statement, after, state, f.Due, pageSize)
 	if err != nil {
-		return nil, nil, addRemedy(err)
+		return nil, nil, err
 	}
 	defer rows.Close()
 	for rows.Next() {
@@ -60,5 +65,5 @@ func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter
 		}
 		records = append(records, r.toRecord(k))
 	}
-	return names, records, addRemedy(rows.Err())
+	return names, records, rows.Err()
 }

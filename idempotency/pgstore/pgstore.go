@@ -105,13 +105,6 @@ type Store struct {
 	stmts statements // the SQL for the table of records
 }
 
-// querier holds the methods common to [sql.DB], [sql.Conn] and [sql.Tx].
-type querier interface {
-	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
-	QueryContext(ctx context.Context, statement string, args ...any) (*sql.Rows, error)
-	QueryRowContext(ctx context.Context, statement string, args ...any) *sql.Row
-}
-
 // New returns a Store that uses db. The caller is responsible for closing db
 // and for creating the table with [Store.Schema]. New returns an error wrapping
 // [idempotency.ErrInvalid] if c.Table is not a valid name.
@@ -193,14 +186,14 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 		var claimed bool
 		var got recordRow
 		var now time.Time
-		err := s.db.QueryRowContext(ctx, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
-			micros(r.Lease), micros(r.Retention), formatArray(prints),
-		).Scan(append(append([]any{&claimed}, got.scanTargets()...), &now)...)
+		dest := slices.Concat([]any{&claimed}, got.scanTargets(), []any{&now})
+		err := s.queryRow(ctx, dest, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
+			micros(r.Lease), micros(r.Retention), formatArray(prints))
 		switch {
 		case errors.Is(err, sql.ErrNoRows): // the record was created concurrently
 			continue
 		case err != nil:
-			return idempotency.Claim{}, addRemedy(err)
+			return idempotency.Claim{}, err
 		}
 		c, final := claimFromRow(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
 		if final {
@@ -240,13 +233,13 @@ func claimFromRow(k idempotency.Key, r recordRow, now time.Time, claimed, same b
 
 // updateOwned executes an update of the caller's record, and returns ErrLeaseLost if no row matched.
 func (s *Store) updateOwned(ctx context.Context, statement string, args ...any) error {
-	return checkUpdated(s.db.ExecContext(ctx, statement, args...))
+	return checkUpdated(s.exec(ctx, statement, args...))
 }
 
 // checkUpdated returns the error of an update by a record's owner, or ErrLeaseLost if no row matched.
 func checkUpdated(result sql.Result, err error) error {
 	if err != nil {
-		return addRemedy(err)
+		return err
 	}
 	switch n, err := result.RowsAffected(); {
 	case err != nil:
@@ -270,11 +263,11 @@ func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) e
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	var r recordRow
-	err := s.db.QueryRowContext(ctx, s.stmts.get, k.String()).Scan(r.scanTargets()...)
+	err := s.queryRow(ctx, r.scanTargets(), s.stmts.get, k.String())
 	if errors.Is(err, sql.ErrNoRows) {
 		return idempotency.Record{}, idempotency.ErrNotFound
 	}
-	return r.toRecord(k), addRemedy(err)
+	return r.toRecord(k), err
 }
 
 // micros returns d in microseconds, rounded up. It clamps the largest values to avoid overflow.
