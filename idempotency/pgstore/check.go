@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -35,47 +34,41 @@ type serverInfo struct {
 // commit durably, or has standbys that could lose recent commits in a failover.
 // It also reports a missing table; see [Store.Schema].
 //
-// Check reports a driver that relies on session state, if it sees connections share
-// their sessions, as they do behind a transaction pooler such as PgBouncer. Do not
-// tolerate that problem: with lib/pq, the arguments of one statement can silently
-// reach another, including the application's. A nil result does not rule it out.
-// Check compares up to eight free connections, and can miss the sharing unless two of
-// them reach the same pooler. Behind a transaction pooler, always set
-// binary_parameters=yes for lib/pq, or default_query_exec_mode=exec for pgx. Both
-// settings reject a []byte argument for jsonb, so pass a string.
-//
 // Check also simulates requests, using temporary records that it removes afterward.
-// This detects missing privileges.
+// This detects missing privileges, and usually a pooler that the driver's prepared
+// statements do not work with. It does not show whether the application's own queries
+// are safe behind a pooler; see the package documentation.
 func (s *Store) Check(ctx context.Context) error {
 	var f serverInfo
-	err := s.db.QueryRowContext(ctx, s.stmts.check).Scan(&f.version, &f.isStandby, &f.readOnly, &f.isolation,
-		&f.syncCommit, &f.fsync, &f.fullPageWrites, &f.searchPath, &f.standbyCount, &f.standbyNames, &f.persistence)
+	err := s.queryRow(ctx, []any{&f.version, &f.isStandby, &f.readOnly, &f.isolation,
+		&f.syncCommit, &f.fsync, &f.fullPageWrites, &f.searchPath, &f.standbyCount, &f.standbyNames, &f.persistence}, s.stmts.check)
 	if err != nil {
-		return addRemedy(err)
+		return err
 	}
+	errs := f.validate(s.stmts.table)
 	writable := !f.isStandby && f.readOnly == "off" && f.persistence != ""
-	return errors.Join(append(f.validate(s.stmts.table), s.checkDriver(ctx, writable))...)
+	if writable {
+		errs = append(errs, s.checkDriver(ctx))
+	}
+	return errors.Join(errs...)
 }
 
-// checkDriver tests the driver and any pooler and, if the table is writable, simulates requests.
-func (s *Store) checkDriver(ctx context.Context, writable bool) error {
-	late, err := s.bindsLate(ctx)
+// checkDriver simulates requests, to test the privileges, the driver and any pooler.
+func (s *Store) checkDriver(ctx context.Context) error {
+	if err := s.probeLifecycle(ctx); err != nil {
+		return err
+	}
+	if late := s.late.Load(); late != nil && *late {
+		return nil // that request used transactions, and left nothing in a session
+	}
+	if err := s.probePool(ctx); err != nil {
+		return err
+	}
+	tx, err := s.db.BeginTx(ctx, nil) // CompleteTx needs one
 	if err != nil {
-		return addRemedy(err)
+		return addBeginRemedy(err)
 	}
-	probe := s.probePool
-	if late {
-		if err := s.checkSessions(ctx); err != nil {
-			return err
-		}
-		// checkSessions can miss a pooler. Outside a transaction, the probe could then exchange
-		// arguments with other clients' statements.
-		probe = s.probeInTx
-	}
-	if !writable {
-		return nil
-	}
-	return probe(ctx)
+	return tx.Rollback()
 }
 
 // validate returns the reasons why the server is unsuitable for storing records in table.
@@ -114,7 +107,14 @@ var errMixed = errors.New("the server may have executed the wrong prepared state
 func (s *Store) probePool(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for range probeConns {
-		g.Go(func() error { return s.probeConn(ctx) })
+		g.Go(func() error {
+			for range probesPerConn {
+				if err := s.probeLifecycle(ctx); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
 	}
 	if g.Wait() == nil {
 		return nil
@@ -126,41 +126,6 @@ func (s *Store) probePool(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// probeConn simulates requests on a dedicated connection.
-func (s *Store) probeConn(ctx context.Context) error {
-	conn, err := s.pool.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	connStore := &Store{s.pool, conn, s.stmts}
-	for range probesPerConn {
-		if err := connStore.probeLifecycle(ctx); err != nil {
-			return err
-		}
-	}
-	tx, err := conn.BeginTx(ctx, nil)
-	if err != nil {
-		return addBeginRemedy(err)
-	}
-	return s.probeAndRollBack(ctx, tx)
-}
-
-// probeInTx simulates a request without sending any statement outside a transaction.
-func (s *Store) probeInTx(ctx context.Context) error {
-	tx, err := s.pool.BeginTx(ctx, nil)
-	if err != nil {
-		return addBeginRemedy(err)
-	}
-	return s.probeAndRollBack(ctx, tx)
-}
-
-// probeAndRollBack simulates a request in tx, and then rolls back.
-func (s *Store) probeAndRollBack(ctx context.Context, tx *sql.Tx) error {
-	defer tx.Rollback()
-	return (&Store{s.pool, tx, s.stmts}).probeLifecycle(ctx)
 }
 
 // probeLifecycle makes the store calls of one request on a temporary record, which the last call deletes.

@@ -1,5 +1,4 @@
 -- Reads the settings that determine whether the server is writable and durable.
--- It has no parameters, which a pooler could pass to another statement.
 SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('transaction_read_only'),
 	current_setting('default_transaction_isolation'), current_setting('synchronous_commit'),
 	current_setting('fsync'), current_setting('full_page_writes'), current_setting('search_path'),

@@ -1,9 +1,5 @@
 -- Marks a record SUCCESS within the caller's transaction.
 -- $1 key, $2 retention in microseconds, $3 response, $4 owner.
---
--- Behind a pooler, some drivers bind one statement's arguments to another.
--- renew.sql also has four parameters; this order ensures that its arguments
--- cannot match a row here.
 UPDATE {table} SET
 	state       = 'SUCCESS',
 	lease_until = clock_timestamp(),

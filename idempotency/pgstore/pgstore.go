@@ -57,9 +57,18 @@
 // exceed the longest such wait, or executions will lose their leases. If the
 // application's pool is sometimes exhausted, give the Store a separate pool.
 //
-// A failover to an asynchronous standby can lose recent records. A pooler such
-// as PgBouncer requires specific driver settings, without which lib/pq can corrupt
-// data. See [Store.Check].
+// A failover to an asynchronous standby can lose recent records; see [Store.Check].
+//
+// # Poolers
+//
+// Behind a transaction pooler such as PgBouncer, set default_query_exec_mode=exec for pgx, or
+// binary_parameters=yes for lib/pq. Both reject a []byte argument for jsonb, so pass a string.
+//
+// Without its setting, lib/pq sends a statement and its arguments separately. Outside a
+// transaction, the arguments of the application's queries can then silently reach another
+// statement. A Store protects only its own: with such a driver, it runs each in a transaction,
+// which doubles the round trips, even without a pooler. The server limits that transaction to the
+// time until the context's deadline, or to a minute if there is none.
 //
 // # A Store with pgx
 //
@@ -84,6 +93,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -100,9 +110,9 @@ type Config struct {
 // A Store is a PostgreSQL implementation of [idempotency.Store], [idempotency.Lister] and
 // [idempotency.Resolver]. It is safe for concurrent use.
 type Store struct {
-	pool  *sql.DB    // the database passed to New
-	db    querier    // runs the statements: pool, or a connection or transaction during Check
-	stmts statements // the SQL for the table of records
+	db    *sql.DB              // the database passed to New
+	stmts statements           // the SQL for the table of records
+	late  atomic.Pointer[bool] // whether the driver binds late; nil until needsTransaction has found out
 }
 
 // New returns a Store that uses db. The caller is responsible for closing db
@@ -113,7 +123,7 @@ func New(db *sql.DB, c Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: pgstore.Config.Table %w", idempotency.ErrInvalid, err)
 	}
-	return &Store{db, db, stmts}, nil
+	return &Store{db: db, stmts: stmts}, nil
 }
 
 // Schema returns an SQL statement that creates the table and its indexes if the

@@ -1,6 +1,7 @@
 package pgstore
 
 import (
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,7 +10,6 @@ import (
 const poolerRemedy = "prepared statements belong to one session, but a pooler such as PgBouncer can switch sessions between transactions: " +
 	"for pgx, set default_query_exec_mode=exec in the connection string (prefer_simple_protocol=true for pgx v4), " +
 	"or set max_prepared_statements in PgBouncer 1.21 or later; " +
-	"for lib/pq, set binary_parameters=yes; " +
 	"with these driver settings, pass jsonb arguments as string, not []byte"
 
 // renewalRemedy says "if" because a takeover, or a conflict between SERIALIZABLE transactions, has
@@ -46,6 +46,9 @@ func addRemedy(err error) error {
 func addBeginRemedy(err error) error {
 	if sqlState(err) == "08P01" && strings.Contains(err.Error(), "statement pooling") { // PgBouncer has one code for all errors
 		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)
+	}
+	if errors.Is(err, driver.ErrBadConn) { // lib/pq hides the text of a fatal error
+		return fmt.Errorf("pgstore: begin transaction: %w: if a pooler has pool_mode=statement, use pool_mode=transaction", err)
 	}
 	if sqlState(err) == "0A000" { // a standby rejects the BEGIN READ WRITE of lib/pq
 		return fmt.Errorf("pgstore: begin transaction: %w: %s", err, readOnlyRemedy)

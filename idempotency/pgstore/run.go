@@ -5,15 +5,19 @@ import (
 	"database/sql"
 )
 
-// querier holds the methods common to [sql.DB], [sql.Conn] and [sql.Tx].
+// querier holds the methods common to [sql.DB] and [sql.Conn].
 type querier interface {
 	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, statement string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, statement string, args ...any) *sql.Row
 }
 
-// run calls f, which executes one statement and reads its result.
+// run calls f, which executes one statement and reads its result. If the driver needs it, the
+// statement gets a transaction, which run ends.
 func (s *Store) run(ctx context.Context, f func(querier) error) error {
+	if s.needsTransaction(ctx) {
+		return s.transact(ctx, f)
+	}
 	return addRemedy(f(s.db))
 }
 

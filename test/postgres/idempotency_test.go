@@ -74,16 +74,21 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 	return g
 }
 
-func TestStoreConformance(t *testing.T) {
-	db, s := newStore(t, "")
-	storetest.Run(t, storetest.Subject{
+// subjectFor returns s for storetest, which manipulates its records through db.
+func subjectFor(s *pgstore.Store, db *sql.DB) storetest.Subject {
+	return storetest.Subject{
 		Store:  s,
 		Elapse: elapse(db),
 		Forget: func(ctx context.Context, k idempotency.Key) error {
 			_, err := db.ExecContext(ctx, "DELETE FROM idempotency_record WHERE key = $1", k.String())
 			return err
 		},
-	})
+	}
+}
+
+func TestStoreConformance(t *testing.T) {
+	db, s := newStore(t, "")
+	storetest.Run(t, subjectFor(s, db))
 }
 
 // Each subtest drops the reply to one statement. The retried call must

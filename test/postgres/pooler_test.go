@@ -73,7 +73,8 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 		{"transaction", "pgx", "", "default_query_exec_mode=exec"},
 		{"transaction", "pgx", "default_query_exec_mode=exec", ""},
 		{"transaction", "pgx", "default_query_exec_mode=simple_protocol", ""},
-		{"transaction", "postgres", "", "binary_parameters=yes"},
+		{"transaction", "postgres", "", ""},
+		{"transaction", "pgx", "default_query_exec_mode=describe_exec", ""},
 		{"transaction", "postgres", "binary_parameters=yes", ""},
 		{"statement", "pgx", "default_query_exec_mode=exec", "pool_mode=transaction"},
 	} {
@@ -98,7 +99,7 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 	}
 }
 
-func TestPoolerThatTracksStatementsNeedsSettingOnlyForLibPQ(t *testing.T) {
+func TestPoolerThatTracksStatementsNeedsNoSetting(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -107,91 +108,12 @@ func TestPoolerThatTracksStatementsNeedsSettingOnlyForLibPQ(t *testing.T) {
 	b := pooler(t, "transaction")
 	setMaxPreparedStatements(t, b, 200) // the default since PgBouncer 1.24
 
-	_, s := openStore(t, table, "postgres", b.DSN("postgres"))
-	wantErrText(t, s.Check(t.Context()), "binary_parameters=yes")
-
-	db, s := openStore(t, table, "pgx", b.DSN("postgres"))
-	wantErr(t, "Check", s.Check(t.Context()), nil)
-	wantErr(t, "100 orders", placeOrders(t, db, s), nil)
-}
-
-// Check must not depend on a race, which could also damage other clients' data. A server
-// that rejects every write shows that Check needs none.
-func TestCheckDetectsArgumentsThatCanReachOtherStatements(t *testing.T) {
-	direct, _ := newStore(t, `CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''attempted a write''; END';
-		CREATE TRIGGER reject BEFORE INSERT ON idempotency_record EXECUTE FUNCTION reject()`)
-	table := currentSchema(t, direct) + ".idempotency_record"
-	const unsafe, safe = "arguments can reach another client's statement", "attempted a write"
-	for _, c := range []struct {
-		pooler, driver, setting string
-		conns                   int
-		want                    string
-	}{
-		{"transaction", "postgres", "", 20, unsafe},
-		{"transaction", "pgx", "default_query_exec_mode=describe_exec", 20, unsafe},
-		{"transaction", "postgres", "binary_parameters=yes", 20, safe},
-		{"transaction", "pgx", "default_query_exec_mode=exec", 20, safe},
-		{"session", "postgres", "", 20, safe},
-		{"session", "postgres", "", 1, safe},
-	} {
-		db, s := openStore(t, table, c.driver, pooler(t, c.pooler).DSN("postgres")+" "+c.setting)
-		db.SetMaxOpenConns(c.conns)
-		if err := s.Check(t.Context()); err == nil || !strings.Contains(err.Error(), c.want) || c.want == unsafe && strings.Contains(err.Error(), safe) {
-			t.Errorf("%+v: Check returned %v", c, err)
-		}
+	for _, driver := range []string{"postgres", "pgx"} {
+		must(t, execute(t, direct, "TRUNCATE idempotency_record"))
+		db, s := openStore(t, table, driver, b.DSN("postgres"))
+		wantErr(t, "Check with "+driver, s.Check(t.Context()), nil)
+		wantErr(t, "100 orders with "+driver, placeOrders(t, db, s), nil)
 	}
-}
-
-func TestCheckDetectsPoolerThatRotatesSessions(t *testing.T) {
-	b := pooler(t, "transaction")
-	console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
-	must(t, execute(t, console, "SET server_round_robin = 1"))
-	other, _ := openStore(t, "", "postgres", b.DSN("postgres"))
-	for _, s := range []*session{begin(t, other, levels[0]), begin(t, other, levels[0])} {
-		must(t, s.Commit()) // leaves two idle sessions
-	}
-	db, s := openStore(t, "", "postgres", b.DSN("postgres"))
-	db.SetMaxOpenConns(1)
-	if err := s.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "binary_parameters=yes") {
-		t.Errorf("Check returned %v, want the fix", err)
-	}
-}
-
-// A load balancer gives consecutive connections to different poolers.
-func TestCheckBehindSeveralPoolers(t *testing.T) {
-	direct, _ := newStore(t, "")
-	var poolers []string
-	for range 4 {
-		poolers = append(poolers, pooler(t, "transaction").DSN("postgres"))
-	}
-	balancer := newProxy(t, poolers...)
-	var inTransaction atomic.Bool
-	var probes atomic.Int32
-	balancer.intercept(func(m message) bool {
-		switch {
-		case !m.fromClient && m.kind == 'Z':
-			inTransaction.Store(m.body == "T")
-		case m.fromClient && m.kind == 'P' && strings.Contains(m.body, "idempotency_record"):
-			probes.Add(1)
-			if !inTransaction.Load() {
-				t.Errorf("a statement was prepared outside a transaction: %.40q", m.body)
-			}
-		}
-		return true
-	})
-	db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", "postgres", balancer.dsn)
-
-	// Two connections cannot show the sharing, so the probes run and must be harmless.
-	db.SetMaxOpenConns(2)
-	if err := s.Check(t.Context()); err != nil || probes.Load() == 0 {
-		t.Errorf("Check returned %v after %d probes, want nil after some", err, probes.Load())
-	}
-	db.SetMaxOpenConns(20)
-	var err error
-	for ctx := patience(t); err == nil; { // on a busy machine, Check may not wait for a fifth connection
-		err = s.Check(ctx)
-	}
-	wantErrText(t, err, "binary_parameters=yes")
 }
 
 func TestCheckEndsIfPoolerHasFewSessions(t *testing.T) {
@@ -261,7 +183,7 @@ func TestMalformedArgumentSuggestsPoolerFix(t *testing.T) {
 		_, s := newStore(t, `CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM TG_OP::`+kind+`; END';
 			CREATE TRIGGER misread BEFORE UPDATE ON idempotency_record EXECUTE FUNCTION misread()`)
 		err := s.Renew(t.Context(), idempotency.RenewRequest{Key: order, Owner: "owner", Lease: time.Minute, Retention: time.Minute})
-		if err == nil || !strings.Contains(err.Error(), "binary_parameters=yes") {
+		if err == nil || !strings.Contains(err.Error(), "default_query_exec_mode=exec") {
 			t.Errorf("%s: got %v, want the fix", kind, err)
 		}
 	}
