@@ -65,7 +65,7 @@ func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
 	once := retryPolicy{1, g.config.StoreTimeout}
 	for range expiryBatches {
 		n, err := queryStore(ctx, g, "", guardaccess.StepExpire, once, func(ctx context.Context) (int, error) {
-			return g.txStore.DeleteExpired(ctx, expiryBatch, g.expiry.interval)
+			return g.txStore.DeleteExpired(ctx, expiryBatch)
 		})
 		if err != nil || n < expiryBatch {
 			return false

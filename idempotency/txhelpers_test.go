@@ -100,7 +100,7 @@ func (db *fakeDB) Get(context.Context, idempotency.Key) (idempotency.Record, err
 	return idempotency.Record{}, idempotency.ErrNotFound
 }
 
-func (db *fakeDB) DeleteExpired(context.Context, int, time.Duration) (int, error) { return 0, nil }
+func (db *fakeDB) DeleteExpired(context.Context, int) (int, error) { return 0, nil }
 
 type fakeTx struct {
 	db    *fakeDB

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // errConcurrentUpdate indicates that every try conflicted with another write to
@@ -137,8 +138,12 @@ func resolveArgs(r idempotency.Resolution) []any {
 // deleted. Other methods ignore expired records, so this only reclaims space.
 // Call it periodically with a limit such as 1,000, and repeat until it deletes
 // fewer than limit records. Multiple processes may call it concurrently.
+//
+// It keeps the record of an HTTP request without a key for a minute after its
+// expiry, because a transactional Guard may share the table, and needs that
+// record to recognize a delayed duplicate.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.exec(ctx, s.stmts.deleteExpired, limit)
+	result, err := s.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(guardaccess.ExpiryGrace))
 	if err != nil {
 		return 0, err
 	}

@@ -38,10 +38,6 @@ const replaceExpired = `UPDATE SET (` + columns + `) =
 	excluded.holder, '', excluded.response, excluded.expires_at)
 WHERE r.expires_at <= clock_timestamp() - $7::bigint * interval '1 microsecond'`
 
-// pastExpiryGrace is the condition of expired.sql that keeps a windowed record, whose key contains
-// $2, until $3 microseconds after it expires. A delayed duplicate may still need it.
-const pastExpiryGrace = "(strpos(key, $2) = 0 OR expires_at <= now() - $3::bigint * interval '1 microsecond')"
-
 // isolationClauses holds the SQL for each supported isolation level.
 var isolationClauses = map[sql.IsolationLevel]string{
 	sql.LevelDefault:         "",
@@ -101,6 +97,6 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		lockForReplay:   in(lockForReplay),
 		retainMarked:    in(retainMarked),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
-		deleteExpired:   in(expiredSource, "{unneeded}", pastExpiryGrace),
+		deleteExpired:   in(expiredSource),
 	}
 }

@@ -96,11 +96,11 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
 
 // DeleteExpired deletes up to limit expired records and returns their number. It keeps a windowed
-// record for expiryGrace after its expiry, for duplicates that were delayed.
-func (s *txStore) DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error) {
+// record for [guardaccess.ExpiryGrace] after its expiry.
+func (s *txStore) DeleteExpired(ctx context.Context, limit int) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(expiryGrace))
+		n, err = tx.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(guardaccess.ExpiryGrace))
 		return err
 	})
 	return int(n), err

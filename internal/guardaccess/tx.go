@@ -30,8 +30,8 @@ type TxStore[ClaimRequest, Claim, Key, Record any] interface {
 	Get(ctx context.Context, k Key) (Record, error)
 
 	// DeleteExpired deletes up to limit expired records and returns their number. It keeps a
-	// windowed record for expiryGrace after its expiry, for duplicates that were delayed.
-	DeleteExpired(ctx context.Context, limit int, expiryGrace time.Duration) (int, error)
+	// windowed record for [ExpiryGrace] after its expiry.
+	DeleteExpired(ctx context.Context, limit int) (int, error)
 }
 
 // A Tx is the open transaction of one execution. The Guard calls exactly one of Commit, Reject
