@@ -42,6 +42,6 @@ func (internals) ResolveTxConfig(c Config) (Config, error) {
 }
 
 func (internals) NewTxGuard(s txStore, c Config) *Guard {
-	state := &guardState{expiry: expirySchedule{interval: min(expiryInterval, c.Retention)}}
+	state := &guardState{expiry: newExpirySchedule(s, c.Retention)}
 	return &Guard{txStore: s, records: s, config: c, guardState: state}
 }

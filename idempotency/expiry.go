@@ -10,20 +10,33 @@ import (
 )
 
 const (
-	expiryInterval = time.Minute // between two passes, unless Retention is shorter
-	expiryBatch    = 1000        // records deleted in one transaction
-	expiryBatches  = 20          // transactions in one pass, which Guard.Wait waits for
+	expiryInterval = time.Minute     // between two passes, unless Retention is shorter
+	expiryTimeout  = 2 * time.Second // for one batch, unless StoreTimeout is longer
+	expiryBatch    = 1000            // records deleted in one transaction
+	expiryBatches  = 20              // transactions in one pass, which Guard.Wait waits for
 )
 
-// An expirySchedule decides when a transactional Guard makes a pass that deletes expired records.
+// An expiredDeleter is a store that keeps expired records until it is told to delete them.
+type expiredDeleter interface {
+	DeleteExpired(ctx context.Context, limit int) (int, error)
+}
+
+// An expirySchedule decides when a Guard makes a pass that deletes expired records.
 // Requests start each pass, so an idle Guard has no goroutine or timer, and needs no Close.
 type expirySchedule struct {
-	interval time.Duration // usual pause between two passes that delete expired records
+	store    expiredDeleter // nil if the Guard deletes nothing
+	interval time.Duration  // usual pause between two passes that delete expired records
 
 	mu      sync.Mutex    // guards the fields below
 	running bool          // a deletion pass is in progress
 	ended   clock.Instant // when the last deletion pass ended
 	pause   time.Duration // from ended to the next pass; zero if expired records may remain
+}
+
+// newExpirySchedule returns the schedule for the records in s, which are kept for retention.
+func newExpirySchedule(s recordGetter, retention time.Duration) expirySchedule {
+	store, _ := s.(expiredDeleter)
+	return expirySchedule{store: store, interval: min(expiryInterval, retention)}
 }
 
 // tryStart reports whether a deletion pass is due. If so, the caller must make it and call finish.
@@ -47,7 +60,7 @@ func (s *expirySchedule) finish(now clock.Instant, pause time.Duration) {
 
 // startExpiry deletes expired records in the background, if a pass is due.
 func (g *Guard) startExpiry() {
-	if !g.expiry.tryStart(g.config.Clock.Now()) {
+	if g.expiry.store == nil || !g.expiry.tryStart(g.config.Clock.Now()) {
 		return
 	}
 	ctx := context.Background()
@@ -62,10 +75,10 @@ func (g *Guard) startExpiry() {
 
 // deleteExpired deletes up to expiryBatches batches of expired records, and reports if more may remain.
 func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
-	once := retryPolicy{1, g.config.StoreTimeout}
+	once := retryPolicy{1, max(g.config.StoreTimeout, expiryTimeout)}
 	for range expiryBatches {
 		n, err := queryStore(ctx, g, "", guardaccess.StepExpire, once, func(ctx context.Context) (int, error) {
-			return g.txStore.DeleteExpired(ctx, expiryBatch)
+			return g.expiry.store.DeleteExpired(ctx, expiryBatch)
 		})
 		if err != nil || n < expiryBatch {
 			return false

@@ -12,8 +12,8 @@ import (
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.NewTxGuard] or [New].
 //
 // It is safe for concurrent use and does not need to be closed. Its goroutines outlive a method
-// call only if a store call was canceled or timed out before the store replied, or while a
-// transactional Guard deletes expired records, keeps locks after an unconfirmed commit, or extends
+// call only if a store call was canceled or timed out before the store replied, while it deletes
+// expired records, or while a transactional Guard keeps locks after an unconfirmed commit or extends
 // the record of a failed replay; see [Guard.Wait].
 type Guard struct {
 	store   Store        // nil if the Guard is transactional
@@ -33,13 +33,17 @@ type guardState struct {
 	calls   callTracker    // counts the executions, store calls and cleanup that Wait waits for
 	rooms   waitRooms      // duplicates that are waiting for a running execution
 	unknown unknownTracker // unknown records of the latest sweep; used only with Trace.Swept
-	expiry  expirySchedule // when to delete expired records; used only with txStore
+	expiry  expirySchedule // when to delete expired records
 	turns   poolTurns      // limits the connections in use; used only with txStore
 	standby standbyWaits   // replays that are waiting for a standby; used only with txStore
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping
 // [ErrInvalid] if s is nil or c contains invalid settings.
+//
+// If s has a method like [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.DeleteExpired],
+// the Guard calls it in the background, about once a minute while it receives requests. A wrapper
+// of such a store must keep that method. Only [Trace.Called] reports a failure.
 //
 // # Leases and reconciliation
 //
@@ -85,7 +89,8 @@ func New(s Store, c Config) (*Guard, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	return &Guard{store: s, records: s, config: c, guardState: new(guardState)}, nil
+	state := &guardState{expiry: newExpirySchedule(s, c.Retention)}
+	return &Guard{store: s, records: s, config: c, guardState: state}, nil
 }
 
 // A Request describes an operation to be executed by [Guard.Do].

@@ -34,6 +34,7 @@ func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 		c.undoClaim(ctx)
 		return Result{}, Info{StoreErr: err}, err
 	}
+	defer g.startExpiry()
 	if !claim.grantsOwnership() {
 		return g.answerDuplicate(r.Key, claim)
 	}

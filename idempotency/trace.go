@@ -91,8 +91,8 @@ type LostEvent struct {
 }
 
 // A CallEvent describes a store call, including its retries. A transactional Guard waits for a
-// connection and begins in the step "claim", commits in "complete" and rolls back in "abandon". It
-// deletes expired records in "expire", which has no Operation.
+// connection and begins in the step "claim", commits in "complete" and rolls back in "abandon". Any
+// Guard deletes expired records in "expire", which has no Operation.
 type CallEvent struct {
 	Operation string        // operation name from the key
 	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get", "resolve" or "expire"

@@ -136,8 +136,8 @@ func resolveArgs(r idempotency.Resolution) []any {
 
 // DeleteExpired deletes up to limit expired records and returns the number
 // deleted. Other methods ignore expired records, so this only reclaims space.
-// Call it periodically with a limit such as 1,000, and repeat until it deletes
-// fewer than limit records. Multiple processes may call it concurrently.
+// A Guard calls it while it receives requests; see [idempotency.New]. Multiple
+// processes may call it concurrently.
 //
 // It keeps the record of an HTTP request without a key for a minute after its
 // expiry, because a transactional Guard may share the table, and needs that

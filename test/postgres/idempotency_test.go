@@ -104,6 +104,7 @@ func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 			var warm, runs atomic.Int32
 			_, _, err := g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: when}, Fingerprint: printOfX}, respondWith(&warm, ""))
 			must(t, err)
+			must(t, g.Wait(t.Context())) // or the deletion of expired records could lose the reply
 
 			lose.Store(when == "claim")
 			failure := []error{nil, nil, errors.New("500"), idempotency.NoEffect(errors.New("401"))}[i]

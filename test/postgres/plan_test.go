@@ -231,14 +231,14 @@ func storeCalls(t *testing.T, db *sql.DB, s *pgstore.Store) []call {
 		{"Abandon", "", func(ctx context.Context) error {
 			return s.Abandon(ctx, idempotency.AbandonRequest{Key: none, Owner: "b"})
 		}},
+		{"DeleteExpired", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 10); return err }},
+		{"DeleteExpired (all remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"Complete and CompleteTx", "", func(ctx context.Context) error {
 			_, _, err := g.Do(ctx, idempotency.Request{Key: none, Fingerprint: printOfX}, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				return idempotency.Result{}, within(ctx, db, func(tx *sql.Tx) error { return s.CompleteTx(ctx, tx, ex, idempotency.Result{}) })
 			})
-			return err
+			return errors.Join(err, g.Wait(ctx))
 		}},
-		{"DeleteExpired", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 10); return err }},
-		{"DeleteExpired (all remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"DeleteExpired (none remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"Check", "", s.Check},
 		{"transactional guard", "", func(ctx context.Context) error {
