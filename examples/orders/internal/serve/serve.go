@@ -105,16 +105,6 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 			return fmt.Errorf("create idempotency table: %w", err)
 		}
 		c.Records, c.CompleteTx = records, records.CompleteTx
-		forgetting, stop := context.WithCancel(ctx)
-		stopped := make(chan struct{})
-		go func() { // Run waits for it
-			purgeRecords(forgetting, log, records)
-			close(stopped)
-		}()
-		defer func() {
-			stop()
-			<-stopped
-		}()
 	} else {
 		options, err := redis.ParseURL(s.Records)
 		if err != nil {
@@ -141,25 +131,6 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	log.Info("listening", "addr", listener.Addr().String())
 	watch := measure.Watch(locker)
 	return serve(ctx, listener, measure.Handler(service, watch), service.Wait, service.Work, watch.Run)
-}
-
-// purgeRecords deletes expired idempotency records every minute until ctx is
-// canceled.
-func purgeRecords(ctx context.Context, log *slog.Logger, records *pgstore.Store) {
-	for {
-		n, err := records.DeleteExpired(ctx, 1000)
-		if err != nil && ctx.Err() == nil {
-			log.Error("delete expired records", "err", err)
-		}
-		if n == 1000 {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Minute):
-		}
-	}
 }
 
 // openPool returns a pool of up to size connections, which stay open while idle.
