@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // errConcurrentUpdate indicates that every try conflicted with another write to
@@ -33,12 +34,11 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	for range maxAttempts {
 		var done bool
 		var prior priorRow
-		err := s.db.QueryRowContext(ctx, s.stmts.complete, r.Key.String(), string(r.Owner), response,
-			micros(r.Retention), string(r.Fingerprint), r.Attempt, began,
-		).Scan(&done, &prior.owner, &prior.state)
+		err := s.queryRow(ctx, []any{&done, &prior.owner, &prior.state}, s.stmts.complete,
+			r.Key.String(), string(r.Owner), response, micros(r.Retention), string(r.Fingerprint), r.Attempt, began)
 		switch {
 		case err != nil:
-			return 0, addRemedy(err)
+			return 0, err
 		case done && !prior.owner.Valid:
 			return idempotency.Restored, nil
 		case done:
@@ -84,7 +84,7 @@ type execFunc func(ctx context.Context, statement string, args ...any) (sql.Resu
 // completeWith stores result in the record of ex through exec, for CompleteTx and CompletePgx.
 func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
-	err := checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	err := addRemedy(checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner))))
 	if sqlState(err) == "40001" {
 		return fmt.Errorf("pgstore: %w: %s", err, renewalRemedy)
 	}
@@ -100,11 +100,11 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 	for range maxAttempts {
 		var done bool
 		var prior priorRow
-		err := s.db.QueryRowContext(ctx, s.stmts.abandon, r.Key.String(), string(r.Owner), r.Reconciled).
-			Scan(&done, &prior.owner, &prior.state)
+		err := s.queryRow(ctx, []any{&done, &prior.owner, &prior.state}, s.stmts.abandon,
+			r.Key.String(), string(r.Owner), r.Reconciled)
 		switch {
 		case err != nil:
-			return addRemedy(err)
+			return err
 		case done || !prior.owner.Valid || prior.matches(r.Owner, idempotency.StateUnknown):
 			return nil
 		case !prior.matches(r.Owner, idempotency.StateInProgress):
@@ -118,11 +118,11 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 // Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	var n int
-	err := s.db.QueryRowContext(ctx, s.stmts.resolve, resolveArgs(r)...).Scan(&n)
+	err := s.queryRow(ctx, []any{&n}, s.stmts.resolve, resolveArgs(r)...)
 	if err == nil && n == 0 {
 		return idempotency.ErrNotUnknown
 	}
-	return addRemedy(err)
+	return err
 }
 
 // resolveArgs returns the arguments of resolve.sql.
@@ -136,12 +136,16 @@ func resolveArgs(r idempotency.Resolution) []any {
 
 // DeleteExpired deletes up to limit expired records and returns the number
 // deleted. Other methods ignore expired records, so this only reclaims space.
-// Call it periodically with a limit such as 1,000, and repeat until it deletes
-// fewer than limit records. Multiple processes may call it concurrently.
+// A Guard calls it while it receives requests; see [idempotency.New]. Multiple
+// processes may call it concurrently.
+//
+// It keeps the record of an HTTP request without a key for a minute after its
+// expiry, because a transactional Guard may share the table, and needs that
+// record to recognize a delayed duplicate.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.db.ExecContext(ctx, s.stmts.deleteExpired, limit)
+	result, err := s.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(guardaccess.ExpiryGrace))
 	if err != nil {
-		return 0, addRemedy(err)
+		return 0, err
 	}
 	n, err := result.RowsAffected()
 	return int(n), err

@@ -57,9 +57,18 @@
 // exceed the longest such wait, or executions will lose their leases. If the
 // application's pool is sometimes exhausted, give the Store a separate pool.
 //
-// A failover to an asynchronous standby can lose recent records. A pooler such
-// as PgBouncer requires specific driver settings, without which lib/pq can corrupt
-// data. See [Store.Check].
+// A failover to an asynchronous standby can lose recent records; see [Store.Check].
+//
+// # Poolers
+//
+// Behind a transaction pooler such as PgBouncer, set default_query_exec_mode=exec for pgx, or
+// binary_parameters=yes for lib/pq. Both reject a []byte argument for jsonb, so pass a string.
+//
+// Without its setting, lib/pq sends a statement and its arguments separately. Outside a
+// transaction, the arguments of the application's queries can then silently reach another
+// statement. A Store protects only its own: with such a driver, it runs each in a transaction,
+// which doubles the round trips, even without a pooler. The server limits that transaction to the
+// time until the context's deadline, or to a minute if there is none.
 //
 // # A Store with pgx
 //
@@ -84,6 +93,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -100,16 +110,9 @@ type Config struct {
 // A Store is a PostgreSQL implementation of [idempotency.Store], [idempotency.Lister] and
 // [idempotency.Resolver]. It is safe for concurrent use.
 type Store struct {
-	pool  *sql.DB    // the database passed to New
-	db    querier    // runs the statements: pool, or a connection or transaction during Check
-	stmts statements // the SQL for the table of records
-}
-
-// querier holds the methods common to [sql.DB], [sql.Conn] and [sql.Tx].
-type querier interface {
-	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
-	QueryContext(ctx context.Context, statement string, args ...any) (*sql.Rows, error)
-	QueryRowContext(ctx context.Context, statement string, args ...any) *sql.Row
+	db    *sql.DB              // the database passed to New
+	stmts statements           // the SQL for the table of records
+	late  atomic.Pointer[bool] // whether the driver binds late; nil until needsTransaction has found out
 }
 
 // New returns a Store that uses db. The caller is responsible for closing db
@@ -120,7 +123,7 @@ func New(db *sql.DB, c Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: pgstore.Config.Table %w", idempotency.ErrInvalid, err)
 	}
-	return &Store{db, db, stmts}, nil
+	return &Store{db: db, stmts: stmts}, nil
 }
 
 // Schema returns an SQL statement that creates the table and its indexes if the
@@ -193,14 +196,14 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 		var claimed bool
 		var got recordRow
 		var now time.Time
-		err := s.db.QueryRowContext(ctx, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
-			micros(r.Lease), micros(r.Retention), formatArray(prints),
-		).Scan(append(append([]any{&claimed}, got.scanTargets()...), &now)...)
+		dest := slices.Concat([]any{&claimed}, got.scanTargets(), []any{&now})
+		err := s.queryRow(ctx, dest, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
+			micros(r.Lease), micros(r.Retention), formatArray(prints))
 		switch {
 		case errors.Is(err, sql.ErrNoRows): // the record was created concurrently
 			continue
 		case err != nil:
-			return idempotency.Claim{}, addRemedy(err)
+			return idempotency.Claim{}, err
 		}
 		c, final := claimFromRow(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
 		if final {
@@ -240,13 +243,13 @@ func claimFromRow(k idempotency.Key, r recordRow, now time.Time, claimed, same b
 
 // updateOwned executes an update of the caller's record, and returns ErrLeaseLost if no row matched.
 func (s *Store) updateOwned(ctx context.Context, statement string, args ...any) error {
-	return checkUpdated(s.db.ExecContext(ctx, statement, args...))
+	return checkUpdated(s.exec(ctx, statement, args...))
 }
 
 // checkUpdated returns the error of an update by a record's owner, or ErrLeaseLost if no row matched.
 func checkUpdated(result sql.Result, err error) error {
 	if err != nil {
-		return addRemedy(err)
+		return err
 	}
 	switch n, err := result.RowsAffected(); {
 	case err != nil:
@@ -270,11 +273,11 @@ func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) e
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	var r recordRow
-	err := s.db.QueryRowContext(ctx, s.stmts.get, k.String()).Scan(r.scanTargets()...)
+	err := s.queryRow(ctx, r.scanTargets(), s.stmts.get, k.String())
 	if errors.Is(err, sql.ErrNoRows) {
 		return idempotency.Record{}, idempotency.ErrNotFound
 	}
-	return r.toRecord(k), addRemedy(err)
+	return r.toRecord(k), err
 }
 
 // micros returns d in microseconds, rounded up. It clamps the largest values to avoid overflow.

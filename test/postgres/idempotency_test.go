@@ -74,16 +74,21 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 	return g
 }
 
-func TestStoreConformance(t *testing.T) {
-	db, s := newStore(t, "")
-	storetest.Run(t, storetest.Subject{
+// subjectFor returns s for storetest, which manipulates its records through db.
+func subjectFor(s *pgstore.Store, db *sql.DB) storetest.Subject {
+	return storetest.Subject{
 		Store:  s,
 		Elapse: elapse(db),
 		Forget: func(ctx context.Context, k idempotency.Key) error {
 			_, err := db.ExecContext(ctx, "DELETE FROM idempotency_record WHERE key = $1", k.String())
 			return err
 		},
-	})
+	}
+}
+
+func TestStoreConformance(t *testing.T) {
+	db, s := newStore(t, "")
+	storetest.Run(t, subjectFor(s, db))
 }
 
 // Each subtest drops the reply to one statement. The retried call must
@@ -99,6 +104,7 @@ func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 			var warm, runs atomic.Int32
 			_, _, err := g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: when}, Fingerprint: printOfX}, respondWith(&warm, ""))
 			must(t, err)
+			must(t, g.Wait(t.Context())) // or the deletion of expired records could lose the reply
 
 			lose.Store(when == "claim")
 			failure := []error{nil, nil, errors.New("500"), idempotency.NoEffect(errors.New("401"))}[i]
