@@ -32,7 +32,7 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 		if effect != Final {
 			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.status))
 		}
-		return i.encodeResponse(c, rec), nil
+		return i.encodeResponse(rec), nil
 	})
 	notStored := err == nil && info.StoreErr != nil
 	switch {

@@ -49,6 +49,9 @@ func newPathMark(r *http.Request) pathMark {
 
 // addTo returns the encoded response with the mark m.
 func (m pathMark) addTo(response []byte) []byte {
+	if !bytes.HasPrefix(response, []byte(format)) { // the application has stored data of its own
+		return response
+	}
 	return bytes.Replace(response, []byte("\r\n"), []byte(m+"\r\n"), 1)
 }
 

@@ -128,6 +128,31 @@ func TestPathDoesNotCountTowardMaxResponse(t *testing.T) {
 	s := newService(t, httpguard.IdempotentConfig{MaxResponse: int64(size)}, idempotency.Config{MaxResponse: size})
 	isOrder(t, s.postTo("/orders/7/cancel"), false)
 	isOrder(t, s.postTo("/orders/7/cancel"), true)
+	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+}
+
+// CompleteTx stores what Execution.Completion returns.
+func TestResultThatHandlerStoresMatchesOnlyItsPath(t *testing.T) {
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		result := httpguard.Response{Status: http.StatusAccepted}.Result()
+		if _, err := s.store.Complete(r.Context(), httpguard.RunOf(r.Context()).Completion(result)); err != nil {
+			t.Error(err)
+		}
+	}
+	s.postTo("/orders/7/cancel")
+	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+	if a := s.postTo("/orders/7/cancel"); a.status != http.StatusAccepted {
+		t.Errorf("got %d, want the stored 202", a.status)
+	}
+}
+
+func TestReconciledResultMatchesOnlyPathOfItsRetry(t *testing.T) {
+	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: happened})
+	s.create = answers(http.StatusBadGateway)
+	s.postTo("/orders/7/cancel")
+	isOrder(t, s.postTo("/orders/7/cancel"), true)
+	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
 }
 
 func TestOtherPathDuringExecution(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// encodeResponse returns the recorded response in its stored form. If the response is too large or
-// is gRPC, the result is a tombstone, which keeps only the status and the Location header.
-func (i *idempotent) encodeResponse(c guardCall, rec *recorder) idempotency.Result {
+// encodeResponse returns the recorded response in its stored form. If the response is too large,
+// truncated or gRPC, the result is a tombstone, which keeps only the status and the Location header.
+func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.allowed)
 	if i.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
@@ -18,16 +18,15 @@ func (i *idempotent) encodeResponse(c guardCall, rec *recorder) idempotency.Resu
 	result := response.Result()
 	fits := complete && int64(len(result.Response)) <= i.MaxResponse
 	if fits && !isGRPC(rec.snapshot) {
-		if marked := c.path.addTo(result.Response); int64(len(marked)) <= i.MaxResponse {
-			result.Response = marked
-		}
 		return result
 	}
 	tombstone := Response{Status: response.Status, Header: http.Header{}}
 	if location := response.Header.Get("Location"); location != "" {
 		tombstone.Header.Set("Location", location)
 	}
-	return idempotency.Result{Response: c.path.addTo(tombstone.Result().Response), Tombstone: true}
+	result = tombstone.Result()
+	result.Tombstone = true
+	return result
 }
 
 // replay writes the stored response to w.

@@ -22,7 +22,7 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 		if ending != nil && ending != guardaccess.ErrReject {
 			return idempotency.Result{}, ending
 		}
-		result := i.encodeResponse(c, rec)
+		result := i.encodeResponse(rec)
 		if result.Tombstone {
 			return idempotency.Result{}, i.tooLargeMistake()
 		}

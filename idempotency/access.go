@@ -26,6 +26,13 @@ func (internals) WithWait(g *Guard, d time.Duration) *Guard { return g.withWait(
 // WithWindow returns a copy of g whose records are identified by content and last for window.
 func (internals) WithWindow(g *Guard, window time.Duration) *Guard { return g.withWindow(window) }
 
+// WithMark returns a copy of g that passes each response through mark before storing it.
+func (internals) WithMark(g *Guard, mark func([]byte) []byte) *Guard {
+	view := *g
+	view.markResponse = mark
+	return &view
+}
+
 // DoUnrecorded runs fn in a transaction of g and stores no record, for a request without a key.
 func (internals) DoUnrecorded(ctx context.Context, g *Guard, operation, principal string, fn Func) (Info, error) {
 	r := Request{Key: Key{Operation: operation, Principal: principal, Value: rand.Text()}}

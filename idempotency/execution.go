@@ -55,6 +55,9 @@ func (g *Guard) encodeResult(k Key, r Result) []byte {
 	if len(r.Response) > g.config.MaxResponse {
 		r = Result{Tombstone: true}
 	}
+	if g.markResponse != nil {
+		r.Response = g.markResponse(r.Response)
+	}
 	return g.config.Seal.encodeResult(k, r)
 }
 

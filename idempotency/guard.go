@@ -25,6 +25,8 @@ type Guard struct {
 	duplicateWait time.Duration // how long a duplicate waits for the running execution
 	windowed      bool          // this copy of a Guard serves requests without a key, as windowed records
 
+	markResponse func([]byte) []byte // if not nil, adds httpguard's mark to each response that is stored
+
 	*guardState
 }
 

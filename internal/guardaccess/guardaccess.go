@@ -28,6 +28,9 @@ type ForHTTP[Guard, Config, Func, Info any] interface {
 	// WithWindow returns a view of g whose records are identified by content and last for window.
 	WithWindow(g *Guard, window time.Duration) *Guard
 
+	// WithMark returns a view of g that stores mark(response), after checking the size of response.
+	WithMark(g *Guard, mark func([]byte) []byte) *Guard
+
 	// DoUnrecorded is like the Do of a transactional Guard, but keeps no record. The execution's
 	// key has a random Value, because the operation may pass it to other systems.
 	DoUnrecorded(ctx context.Context, g *Guard, operation, principal string, fn Func) (Info, error)
