@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"slices"
 	"time"
@@ -119,7 +118,7 @@ func firstAttempt(outcome idempotency.Outcome) txClaim {
 // record that expired less than expiryGrace() ago still counts. It restarts tx in READ COMMITTED,
 // which shows the latest record and cannot abort SERIALIZABLE operations.
 func (s *txStore) readDuplicate(ctx context.Context, tx driverTx, r idempotency.ClaimRequest, expiryGrace func() time.Duration) (txClaim, error) {
-	if _, err := tx.exec(ctx, restartAt(sql.LevelReadCommitted)+s.ownTimeouts); err != nil {
+	if _, err := tx.exec(ctx, restart+s.ownTimeouts); err != nil {
 		return txClaim{}, err
 	}
 	got, now, err := s.read(ctx, tx, r.Key, expiryGrace())

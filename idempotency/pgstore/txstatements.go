@@ -47,11 +47,8 @@ var isolationClauses = map[sql.IsolationLevel]string{
 	sql.LevelSerializable:    " ISOLATION LEVEL SERIALIZABLE",
 }
 
-// restartAt returns SQL that replaces the current transaction with a new one, without returning
-// the connection to a pool.
-func restartAt(level sql.IsolationLevel) string {
-	return "ROLLBACK; BEGIN" + isolationClauses[level] + ";\n"
-}
+// restart replaces the current transaction with a new one, without returning the connection to a pool.
+const restart = "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED;\n"
 
 // timeoutsSQL returns SQL that lowers the transaction's statement and idle timeouts to at most d.
 func timeoutsSQL(d time.Duration) string {
