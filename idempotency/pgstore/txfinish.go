@@ -3,6 +3,7 @@ package pgstore
 import (
 	"context"
 	"database/sql"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,9 +15,8 @@ import (
 // An operationTx is the transaction in which an operation executes. It implements [guardaccess.Tx].
 type operationTx struct {
 	driverTx
-	claim    *idempotency.ClaimRequest // the request that claimed the record; nil if there is no record
-	finish   string                    // statement that completes the record
-	rejected bool                      // Reject has undone the operation's writes, so only the record commits
+	claim *idempotency.ClaimRequest // the request that claimed the record; nil if there is no record
+	stmts *txStatements             // the SQL that completes the record; nil if there is none
 }
 
 // KeepsSnapshot reports whether the isolation level is REPEATABLE READ or SERIALIZABLE. It asks the
@@ -33,11 +33,16 @@ func (t *operationTx) Commit(ctx context.Context, response []byte, check func() 
 	if err != nil {
 		return t.fail(ctx, err)
 	}
+	return t.commitChecked(ctx, marked, check)
+}
+
+// commitChecked commits, or rolls back if check fails. marked says that replays wait for a standby.
+func (t *operationTx) commitChecked(ctx context.Context, marked bool, check func() error) error {
 	if err := check(); err != nil {
 		t.rollback(ctx)
 		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
 	}
-	err = confirmCommit(ctx, t, marked)
+	err := confirmCommit(ctx, t, marked)
 	if isCommitRefused(err) {
 		return fmt.Errorf("%w: %w", guardaccess.ErrCommitRefused, err)
 	}
@@ -45,12 +50,14 @@ func (t *operationTx) Commit(ctx context.Context, response []byte, check func() 
 }
 
 // Reject undoes the operation's writes, and commits only the record with response, unless check fails.
+// The record gets no standby mark: a failover has no writes to lose.
 func (t *operationTx) Reject(ctx context.Context, response []byte, check func() error) error {
-	if _, err := t.exec(ctx, undoToSavepoint); err != nil {
+	values := strings.NewReplacer("{key}", hex.EncodeToString([]byte(t.claim.Key.String())),
+		"{response}", hex.EncodeToString(response), "{retention}", fmt.Sprint(micros(t.claim.Retention)))
+	if _, err := t.exec(ctx, values.Replace(t.stmts.reject)); err != nil {
 		return t.fail(ctx, err)
 	}
-	t.rejected = true
-	return t.Commit(ctx, response, check)
+	return t.commitChecked(ctx, false, check)
 }
 
 // Rollback undoes the writes and the claim. It returns ErrEnded if the operation itself ended t.
@@ -72,7 +79,7 @@ func (t *operationTx) complete(ctx context.Context, response []byte) (marked boo
 		_, err := t.exec(ctx, releaseSavepoint)
 		return false, err
 	}
-	err = t.queryRow(ctx, []any{&marked}, t.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
+	err = t.queryRow(ctx, []any{&marked}, t.stmts.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, guardaccess.ErrEnded
 	}

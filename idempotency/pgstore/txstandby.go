@@ -37,11 +37,9 @@ WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
 // standby. setMark adds the mark only if this commit waits for one too.
 //
 // A windowed record is never marked: if a replay's wait failed, the retry could miss the window and
-// execute again. Nor is a record after Reject, which leaves no writes to lose, and has also undone any
-// setting of synchronous_commit by the operation.
+// execute again.
 func (t *operationTx) wantsMark() bool {
-	windowed := strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
-	return !windowed && !t.rejected
+	return !strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
 }
 
 // A replayTx is the transaction of a replay that must wait for a standby; see guardaccess.ReplayTx.

@@ -16,6 +16,8 @@ var (
 	txClaimSource string
 	//go:embed txfinish.sql
 	txFinishSource string
+	//go:embed txreject.sql
+	txRejectSource string
 	//go:embed txread.sql
 	txReadSource string
 	//go:embed txtable.sql
@@ -62,6 +64,7 @@ type txStatements struct {
 	tryLock         string // tries to take the key's advisory lock, which a running claim holds
 	beginUnrecorded string // sets the timeouts and savepoint of a transaction without a record
 	finish          string // replaces the claim's tombstone with the response
+	reject          string // undoes the operation's writes, and stores the response
 	lockForReplay   string // locks a record, so that a replay's commit waits for a standby
 	retainMarked    string // extends the retention of a record whose replays wait for a standby
 
@@ -90,6 +93,7 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		tryLock:         "SELECT " + tryLock,
 		beginUnrecorded: timeouts + ";" + setSavepoint,
 		finish:          in(txFinishSource, "{setmark}", mark),
+		reject:          in(txRejectSource, "{undo}", undoToSavepoint),
 		read:            in(txReadSource),
 		lockForReplay:   in(lockForReplay),
 		retainMarked:    in(retainMarked),

@@ -1,0 +1,59 @@
+package postgres
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore"
+)
+
+// A pgx.Tx is left out, because it must not be used by two goroutines at all.
+func TestRejectionCommitsNoWriteOfLeftoverGoroutine(t *testing.T) {
+	forEachShop(t, directDrivers[:2], func(t *testing.T, s *shop) {
+		g := s.guard(t, 1, pgstore.TxConfig{})
+		for i := range 30 {
+			key := strconv.Itoa(i)
+			writing, stopped := make(chan struct{}), make(chan struct{})
+			w := post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
+				tx := pgstore.Tx(r.Context())
+				write := func() error {
+					_, err := tx.Exec("INSERT INTO "+s.schema+".orders (key) VALUES ($1)", key)
+					return err
+				}
+				go func() {
+					defer close(stopped)
+					err := write()
+					close(writing)
+					for err == nil {
+						err = write()
+					}
+				}()
+				<-writing
+				http.Error(w, "sold out", http.StatusConflict)
+			}), key)
+			<-stopped
+			if w.Code != http.StatusConflict && w.Code != http.StatusServiceUnavailable {
+				t.Errorf("got %d %s, want 409 or 503", w.Code, w.Body)
+			}
+			s.wantOrders(t, key, 0)
+		}
+	})
+}
+
+func TestRejectionIsReplayedWhateverItsText(t *testing.T) {
+	const key = `"'$1\\\"{response}'--"`
+	body := "'); DROP TABLE orders; -- \x00\xff\\ $1 {key}" + strings.Repeat("x", 1<<19)
+	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
+		g := s.guard(t, 1, pgstore.TxConfig{})
+		post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusConflict)
+			w.Write([]byte(body))
+		}), key)
+		if w := post(protect(t, g, httpguard.IdempotentConfig{}, s.createOrder), key); w.Code != http.StatusConflict || w.Body.String() != body {
+			t.Errorf("got %d %.200q, want the stored rejection", w.Code, w.Body)
+		}
+	})
+}
