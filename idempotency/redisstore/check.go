@@ -17,7 +17,8 @@ const minVersion = 5
 // records reliably. The returned error lists every problem found: a server that
 // evicts keys, is a replica, is too old or has AOF persistence disabled, or a
 // client that ignores context deadlines. Call Check at startup; an application
-// may choose to tolerate some of the problems.
+// may choose to tolerate some of the problems. With [Config.AllowEviction],
+// it does not report eviction.
 //
 // Check also reports a user who may not run scripts or read records, and a server
 // without EVAL. It writes nothing, so it cannot verify the permission to write.
@@ -43,7 +44,7 @@ func (s *Store) Check(ctx context.Context) error {
 			}
 			info.WriteString(text)
 		}
-		errs = append(errs, checkServerInfo(parseInfo(info.String())))
+		errs = append(errs, checkServerInfo(parseInfo(info.String()), s.allowEviction))
 	}
 	key := s.prefix + "redisstore.Check"
 	for _, master := range masters {
@@ -117,7 +118,7 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 }
 
 // checkServerInfo returns an error if INFO shows a server that is loading, too old, a replica, or can lose records.
-func checkServerInfo(fields map[string]string) error {
+func checkServerInfo(fields map[string]string, allowEviction bool) error {
 	if fields["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
 		return errors.New("redisstore: server is loading its data: check again when it has finished")
 	}
@@ -130,8 +131,9 @@ func checkServerInfo(fields map[string]string) error {
 	if fields["role"] != "master" {
 		report("redisstore: server role is %q: want master", fields["role"])
 	}
-	if policy := fields["maxmemory_policy"]; policy != "noeviction" && fields["maxmemory"] != "0" {
-		report("redisstore: maxmemory-policy is %q: records can be evicted when memory is low; set it to noeviction", policy)
+	policy := fields["maxmemory_policy"]
+	if !allowEviction && policy != "noeviction" && fields["maxmemory"] != "0" {
+		report("redisstore: maxmemory-policy is %q: records can be evicted; set it to noeviction, or set Config.AllowEviction", policy)
 	}
 	if fields["aof_enabled"] != "1" {
 		report("redisstore: appendonly is off: a restart can lose records; set it to yes")

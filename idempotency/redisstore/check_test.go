@@ -36,7 +36,7 @@ func TestCheckServerInfoReportsUnsafeSettings(t *testing.T) {
 			}
 			info += name + ":" + value + "\r\n"
 		}
-		err := checkServerInfo(parseInfo(info))
+		err := checkServerInfo(parseInfo(info), false)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s is %q: %v, want %q", c.fact, c.value, err, c.want)
 		}

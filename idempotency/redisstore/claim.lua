@@ -11,12 +11,15 @@
 --   by   holder
 --   why  reason for an unknown outcome
 --   res  response
--- ARGV: owner, lease in ms, retention in ms, holder, fingerprint, alternates...
+-- ARGV: owner, lease in ms, retention in ms, holder, '1' to check for eviction,
+-- fingerprint, alternates...
 -- Returns a code and its name, followed (except for code 3) by st, fp, att, by,
 -- why, sa, lu, the current time, the TTL in ms, and res. The codes are:
 --   0 CREATED    1 IN_PROGRESS    2 SUCCESS    3 FINGERPRINT_MISMATCH
 --   4 TAKEOVER (st is the previous state)      5 UNKNOWN
 -- Returns a NORECORD error if the hash is not a valid record.
+-- Returns an EVICTING error if it checks for eviction, the record is missing, and
+-- INFO shows that the server can evict keys.
 -- A repeated claim by the owner returns 0 or 4 again and restarts the lease. tk
 -- indicates that earlier attempts need reconciling, and remains set until the
 -- record is completed or deleted.
@@ -44,8 +47,29 @@ local function own(...)
   end
 end
 
+-- Returns the policy by which the server can evict records, if INFO shows one.
+-- Records have a TTL, so the volatile policies count too.
+local function eviction()
+  if redis.acl_check_cmd then -- from Redis 7; unlike a denied call, it is not logged
+    local known, allowed = pcall(redis.acl_check_cmd, 'INFO', 'memory')
+    if not (known and allowed) then
+      return nil
+    end
+  end
+  local info = redis.pcall('INFO', 'memory')
+  if type(info) ~= 'string' or string.find(info, '\nmaxmemory:0') then
+    return nil
+  end
+  local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
+  return policy ~= 'noeviction' and policy
+end
+
 if #flat == 0 then
-  r.fp, r.att, r.by, r.sa = ARGV[5], '1', ARGV[4], string.format('%.0f', now)
+  local policy = ARGV[5] == '1' and eviction()
+  if policy then
+    return redis.error_reply('EVICTING the server can evict records (maxmemory-policy ' .. policy .. ')')
+  end
+  r.fp, r.att, r.by, r.sa = ARGV[6], '1', ARGV[4], string.format('%.0f', now)
   own('fp', r.fp, 'st', 'P', 'att', r.att, 'sa', r.sa, 'by', r.by)
   return reply(0, 'CREATED', 'P')
 end
@@ -55,7 +79,7 @@ if not (known and r.fp and tonumber(r.att) and tonumber(r.sa) and tonumber(r.lu 
   return redis.error_reply('NORECORD key does not hold a valid idempotency record')
 end
 local same = false
-for i = 5, #ARGV do
+for i = 6, #ARGV do
   same = same or ARGV[i] == r.fp
 end
 if not same then

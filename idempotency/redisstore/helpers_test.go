@@ -145,6 +145,34 @@ func cluster(t *testing.T, masters int) (*redis.ClusterClient, []*redis.Client) 
 	return client, nodes
 }
 
+// spreadCluster starts a cluster whose three masters share the slots. It returns a cluster client
+// and a client for each master.
+func spreadCluster(t *testing.T) (*redis.ClusterClient, []*redis.Client) {
+	t.Helper()
+	redisproc.Require(t)
+	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	defer cancel()
+	c, err := redisproc.StartCluster(ctx, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: hang})
+	must(t, err)
+	t.Cleanup(func() { c.Close() })
+	var masters []*redis.Client
+	for _, addr := range c.Addrs() {
+		masters = append(masters, dial(t, addr))
+	}
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true})
+	t.Cleanup(func() { client.Close() })
+	return client, masters
+}
+
+// ring starts two servers. It returns a Ring of them and a client for each.
+func ring(t *testing.T) (*redis.Ring, []*redis.Client) {
+	t.Helper()
+	a, b := serve(t).Addr(), serve(t).Addr()
+	client := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a, "b": b}, ContextTimeoutEnabled: true})
+	t.Cleanup(func() { client.Close() })
+	return client, []*redis.Client{dial(t, a), dial(t, b)}
+}
+
 // serveInCluster starts a server in cluster mode.
 func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
 	t.Helper()

@@ -2,11 +2,11 @@
 // Valkey. Each record is a hash and each call runs one single-key script, so
 // Redis Cluster is supported. Leases are measured on the server's clock.
 //
-// Redis can lose acknowledged writes: through eviction unless maxmemory-policy
-// is noeviction, in a restart before they reach disk, or in a failover before
-// they reach the replica. If a record is lost, the next retry executes the
-// operation again. If that is unacceptable, reject duplicates with a constraint
-// in the application's database. [Store.Check] detects unsafe server settings.
+// Redis can lose acknowledged writes: in a restart before they reach disk, or in
+// a failover before they reach the replica. If a record is lost, the next retry
+// executes the operation again. If that is unacceptable, reject duplicates with a
+// constraint in the application's database. [Store.Check] detects unsafe server
+// settings. A server that can evict records gets no new keys; see [Config.AllowEviction].
 package redisstore
 
 import (
@@ -54,13 +54,23 @@ type Config struct {
 	// KeyPrefix is prepended to every Redis key, followed by a colon. If empty,
 	// "idem" is used, as in "idem:orders:u1001:req-001".
 	KeyPrefix string
+
+	// AllowEviction accepts a server that can evict keys, where a retry executes again if its
+	// record was evicted. If false, Claim fails there for every key without a record, and a Guard
+	// acts as if the store were unavailable. Existing records still work.
+	//
+	// A server can evict if it has a maxmemory and a maxmemory-policy other than noeviction. A busy
+	// Store needs about a second to notice a change. It accepts a server whose scripts cannot run INFO.
+	AllowEviction bool
 }
 
 // A Store is a Redis implementation of [idempotency.Store], [idempotency.Lister] and
 // [idempotency.Resolver]. It is safe for concurrent use.
 type Store struct {
-	client redis.UniversalClient
-	prefix string // starts every Redis key: Config.KeyPrefix and a colon
+	client        redis.UniversalClient
+	prefix        string // starts every Redis key: Config.KeyPrefix and a colon
+	allowEviction bool   // Config.AllowEviction
+	checks        evictionChecks
 }
 
 // New returns a Store that uses client. The caller is responsible for closing client. The client's
@@ -69,7 +79,7 @@ func New(client redis.UniversalClient, c Config) *Store {
 	if c.KeyPrefix == "" {
 		c.KeyPrefix = "idem"
 	}
-	return &Store{client, c.KeyPrefix + ":"}
+	return &Store{client: client, prefix: c.KeyPrefix + ":", allowEviction: c.AllowEviction}
 }
 
 // runScript runs script on the record for k, and removes the command's arguments from any error.
@@ -106,15 +116,24 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err
 	}
-	args := []any{string(r.Owner), millis(r.Lease), millis(r.Retention), r.Holder, string(r.Fingerprint)}
+	checked := !s.allowEviction && s.checks.isDue()
+	args := []any{string(r.Owner), millis(r.Lease), millis(r.Retention), r.Holder, formatBool(checked), string(r.Fingerprint)}
 	for _, print := range r.Alternates {
 		args = append(args, string(print))
 	}
 	reply, err := s.runScript(ctx, claimScript, r.Key, args...).Slice()
+	if hasErrorCode(err, "EVICTING") {
+		s.checks.fail()
+		err = fmt.Errorf("redisstore: new key refused: %w: set maxmemory-policy to noeviction, or set Config.AllowEviction", err)
+	}
 	if err != nil {
 		return idempotency.Claim{}, err
 	}
-	return readClaim(r.Key, reply)
+	claim, err := readClaim(r.Key, reply)
+	if checked && err == nil && claim.Outcome == idempotency.Created {
+		s.checks.pass()
+	}
+	return claim, err
 }
 
 // Renew implements [idempotency.Store]: it extends the owner's lease on an IN_PROGRESS record.

@@ -42,7 +42,7 @@ func TestClaimScriptReplies(t *testing.T) {
 	source := redisstore.ClaimSource
 	run := func(print, owner string) []any {
 		t.Helper()
-		answer, err := client.Eval(t.Context(), source, []string{"idem:orders:u1001:req-001"}, owner, 60000, 86400000, "host/1", print).Slice()
+		answer, err := client.Eval(t.Context(), source, []string{"idem:orders:u1001:req-001"}, owner, 60000, 86400000, "host/1", "1", print).Slice()
 		must(t, err)
 		return answer
 	}
