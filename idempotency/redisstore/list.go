@@ -3,6 +3,7 @@ package redisstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -141,12 +142,21 @@ func (s *Store) masters(ctx context.Context) ([]redis.UniversalClient, error) {
 		return nil
 	}
 	switch c := s.client.(type) {
-	case *redis.ClusterClient:
+	case interface { // a *redis.ClusterClient, or a type that embeds one
+		ForEachMaster(context.Context, func(context.Context, *redis.Client) error) error
+	}:
 		err := c.ForEachMaster(ctx, add)
 		return masters, err
-	case *redis.Ring:
+	case interface { // likewise for a *redis.Ring
+		ForEachShard(context.Context, func(context.Context, *redis.Client) error) error
+	}:
 		err := c.ForEachShard(ctx, add)
 		return masters, err
+	}
+	// A wrapper may hide several servers. Without keys, Watch sends nothing, and fails if it needs one to pick a server.
+	if err := s.client.Watch(ctx, func(*redis.Tx) error { return nil }); err != nil {
+		return nil, fmt.Errorf("redisstore: cannot find the masters behind %T: %w: "+
+			"if it wraps a *redis.ClusterClient or *redis.Ring, pass that, or a type that embeds it", s.client, err)
 	}
 	return []redis.UniversalClient{s.client}, nil
 }

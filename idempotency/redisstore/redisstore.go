@@ -75,6 +75,9 @@ type Store struct {
 
 // New returns a Store that uses client. The caller is responsible for closing client. The client's
 // ContextTimeoutEnabled option must be set; otherwise calls ignore context deadlines.
+//
+// For several masters, pass a *redis.ClusterClient, a *redis.Ring, or a type that embeds one. Other
+// wrappers hide the masters, so [Store.List], [Store.Check] and [idempotency.Guard.Sweep] fail.
 func New(client redis.UniversalClient, c Config) *Store {
 	if c.KeyPrefix == "" {
 		c.KeyPrefix = "idem"
