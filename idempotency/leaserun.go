@@ -11,6 +11,7 @@ import (
 
 // takeOver reconciles the earlier attempts, and executes fn only if they certainly had no effect.
 func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Instant, before Record, fn Func) (Result, Info, error) {
+	ex.fingerprint = before.Fingerprint // may be one of the request's Alternates
 	info := Info{Outcome: Takeover, Attempt: ex.Attempt}
 	detached := context.WithoutCancel(ctx)
 	run, stop := g.startRenewal(detached, ex, claimed)
@@ -95,10 +96,32 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 // complete stores r as the result of ex, which marks its record SUCCESS.
 func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
 	request := ex.Completion(r)
+	resolver, ok := g.store.(Resolver)
+	executed := !ex.Takeover || ex.reconciled   // otherwise r is the Reconciler's
+	mayResolve := ok && executed && !g.windowed // a windowed record may be a deliberate repeat's by now
 	return g.callStore(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
 		_, err := g.store.Complete(ctx, request)
+		if mayResolve && errors.Is(err, ErrLeaseLost) {
+			return g.resolveLate(ctx, resolver, request)
+		}
 		return err
 	})
+}
+
+// resolveLate stores r in a record that has another owner, if that is UNKNOWN and has the same fingerprint.
+func (g *Guard) resolveLate(ctx context.Context, resolver Resolver, r CompleteRequest) error {
+	record, err := g.store.Get(ctx, r.Key)
+	if err != nil {
+		return err
+	}
+	if record.State != StateUnknown || record.Fingerprint != r.Fingerprint {
+		return ErrLeaseLost
+	}
+	err = resolver.Resolve(ctx, Resolution{Key: r.Key, Attempt: record.Attempt, Happened: true, Response: r.Response, Retention: r.Retention})
+	if errors.Is(err, ErrNotUnknown) {
+		return ErrLeaseLost
+	}
+	return err
 }
 
 // abandon tells the store that ex had no effect, so that a retry can claim its key at once.

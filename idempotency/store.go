@@ -83,8 +83,8 @@ type Filter struct {
 	Due bool
 }
 
-// Resolver is an optional interface for a [Store] that supports manual
-// resolution of UNKNOWN records. It is used by [Guard.Resolve].
+// Resolver is an optional interface for a [Store] that can resolve UNKNOWN records. It is used by
+// [Guard.Resolve], and by [Guard.Do] if an execution succeeds after a retry has made its record UNKNOWN.
 type Resolver interface {
 	// Resolve marks an UNKNOWN record SUCCESS with r.Response if r.Happened is true, and deletes it
 	// otherwise. The previous owner loses ownership. Unless the record is UNKNOWN and its attempt
@@ -218,9 +218,9 @@ type AbandonRequest struct {
 	Reconciled bool  // whether earlier attempts are also known to have had no effect
 }
 
-// A Resolution is an operator's verdict on an UNKNOWN record, passed to [Resolver.Resolve].
+// A Resolution is a verdict on an UNKNOWN record, passed to [Resolver.Resolve].
 type Resolution struct {
-	Key       Key           // key of the UNKNOWN record that the operator resolves
+	Key       Key           // key of the UNKNOWN record to resolve
 	Attempt   int64         // attempt number that the record must still have
 	Happened  bool          // whether the operation took effect
 	Response  []byte        // encoded result to store, if Happened

@@ -57,10 +57,8 @@ type Config struct {
 
 	// AllowEviction accepts a server that can evict keys, where a retry executes again if its
 	// record was evicted. If false, Claim fails there for every key without a record, and a Guard
-	// acts as if the store were unavailable. Existing records still work.
-	//
-	// A server can evict if it has a maxmemory and a maxmemory-policy other than noeviction. A busy
-	// Store needs about a second to notice a change. It accepts a server whose scripts cannot run INFO.
+	// acts as if the store were unavailable. Existing records still work. A busy Store needs about
+	// a second to notice a new policy, and no Store notices it if scripts cannot run INFO.
 	AllowEviction bool
 }
 
@@ -169,7 +167,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 	return err
 }
 
-// Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record, as an operator decided.
+// Resolve implements [idempotency.Resolver]: it completes or deletes an UNKNOWN record.
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	code, err := s.runScript(ctx, resolveScript, r.Key, r.Attempt, formatBool(r.Happened), r.Response, millis(r.Retention)).Int()
 	if err == nil && code == 0 {

@@ -1,0 +1,49 @@
+package httpguard_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
+)
+
+// An unrenewedStore is the store of a paused process, whose renewals do not arrive.
+type unrenewedStore struct{ *memstore.Store }
+
+func (unrenewedStore) Renew(context.Context, idempotency.RenewRequest) error {
+	return errors.New("connection reset")
+}
+
+// While a click is paused, its window ends, and a deliberate repeat fails.
+func TestLateSuccessDoesNotConfirmRepeatWithoutKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		g, err := idempotency.New(unrenewedStore{memstore.New(clock.NewSkewed(1))}, idempotency.Config{Clock: clock.NewSkewed(1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		idempotent, err := httpguard.Idempotent(g, httpguard.IdempotentConfig{
+			Principal: func(*http.Request) string { return "u1001" }, Wait: time.Second, KeylessWindow: clickWindow,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		repeat := idempotent(answers(500))
+		record(idempotent(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(5 * clickWindow)
+			if got := record(repeat, click()).status; got != 500 {
+				t.Errorf("the repeat: got %d, want 500", got)
+			}
+			w.WriteHeader(http.StatusCreated)
+		})), click())
+		if got := record(repeat, click()).status; got != http.StatusConflict {
+			t.Errorf("a duplicate of the repeat: got %d, want 409", got)
+		}
+	})
+}
