@@ -14,6 +14,8 @@ type SweepReport struct {
 	Freed    int // operations that had no effect, whose keys were freed
 	Unknown  int // operations whose outcome is still unknown
 	Busy     int // records that another caller handled first
+
+	id *byte // if Trace.Swept has received a nonzero Unknown, makes the report differ from other sweeps'
 }
 
 // Sweep reconciles interrupted operations that no retry has taken over. It calls the [Reconciler]
@@ -60,6 +62,9 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 		}
 	}
 	if hook != nil {
+		if report.Unknown > 0 {
+			report.id = new(byte)
+		}
 		g.unknown.publish(ctx, unknown, report, hook)
 	}
 	return report, err

@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"go.opentelemetry.io/otel/metric"
@@ -19,7 +20,7 @@ func (t *Telemetry) Swept(ctx context.Context, operation string, r idempotency.S
 	u := t.unknown
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if r == u.lastReport {
+	if slices.Contains(u.reports[:], r) {
 		r.Unknown = 0 // already counted, under each record's own operation
 	}
 	class := t.operations.of(operation)
@@ -31,7 +32,8 @@ func (t *Telemetry) swept(e idempotency.SweepEvent) {
 	u := t.unknown
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.lastReport = e.Report
+	copy(u.reports[1:], u.reports[:])
+	u.reports[0] = e.Report
 	changed := make([]bool, len(u.classes))
 	for operation, n := range e.Unknown {
 		class := t.operations.of(operation)
@@ -54,10 +56,10 @@ type unknownGauge struct {
 	gauge metric.Int64Gauge
 	as    []metric.MeasurementOption // by class
 
-	mu         sync.Mutex // guards the fields below
-	classes    []unknownClass
-	started    bool                    // whether a SweepEvent has arrived
-	lastReport idempotency.SweepReport // of the latest SweepEvent
+	mu      sync.Mutex // guards the fields below
+	classes []unknownClass
+	started bool                         // whether a SweepEvent has arrived
+	reports [100]idempotency.SweepReport // of the latest SweepEvents, newest first
 }
 
 type unknownClass struct {
@@ -69,26 +71,31 @@ func newUnknownGauge(g metric.Int64Gauge, operations []attrs) *unknownGauge {
 	return &unknownGauge{gauge: g, as: combined([][]attrs{operations}), classes: make([]unknownClass, len(operations))}
 }
 
+// record sets the gauge of class to the sum over its operations. If an operation has both
+// kinds of count, they may cover the same records, so only the higher one is added.
 func (u *unknownGauge) record(ctx context.Context, class int) {
 	c := u.classes[class]
-	u.gauge.Record(ctx, int64(max(c.counted.total, c.reported.total)), u.as[class])
+	total := 0
+	for _, n := range c.counted {
+		total += n
+	}
+	for operation, n := range c.reported {
+		total += max(0, n-c.counted[operation])
+	}
+	u.gauge.Record(ctx, int64(total), u.as[class])
 }
 
 // operationCounts holds the nonzero counts of a class's operations. Zeros are
 // dropped because the number of operation names is unbounded.
-type operationCounts struct {
-	byName map[string]int
-	total  int
-}
+type operationCounts map[string]int
 
 func (c *operationCounts) set(operation string, n int) {
-	c.total += n - c.byName[operation]
 	if n == 0 {
-		delete(c.byName, operation)
+		delete(*c, operation)
 		return
 	}
-	if c.byName == nil {
-		c.byName = map[string]int{}
+	if *c == nil {
+		*c = operationCounts{}
 	}
-	c.byName[operation] = n
+	(*c)[operation] = n
 }

@@ -168,3 +168,56 @@ func TestSweptAddsOperationsOfOneClass(t *testing.T) {
 	w.Swept(t.Context(), "orders.cancel", idempotency.SweepReport{})
 	w.wantUnknown(t, "orders", 3)
 }
+
+func TestEqualReportsOfTwoGuardsBothCount(t *testing.T) {
+	for name, trace := range map[string]*idempotency.Trace{
+		"no hooks":    nil,
+		"other hooks": {Swept: func(idempotency.SweepEvent) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				traced := newInstance(t, newStore())
+				for _, c := range []struct {
+					operation, class string
+					want             int
+				}{{"refunds", "refunds", 1}, {"orders.cancel", "orders", 2}} {
+					other := newSweeper(t, traced.fixture, newStore(), trace)
+					traced.request("orders.create", "a")
+					other.request(c.operation, "a")
+					time.Sleep(time.Minute) // makes the records due
+					traced.sweep("orders.create", 100)
+					other.sweep(c.operation, 100)
+					traced.wantUnknown(t, c.class, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestSweptIgnoresCountedReportAfterAnotherSweep(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		first := newInstance(t, newStore())
+		second := newSweeper(t, first.fixture, newStore(), first.Idempotency())
+		first.request("orders.create", "a")
+		second.request("refunds", "a")
+		report, err := first.guard.Sweep(t.Context(), 100)
+		if err != nil || report.Unknown != 1 {
+			t.Fatalf("%+v, %v", report, err)
+		}
+		second.sweep("refunds", 100)
+		first.Swept(t.Context(), "orders", report)
+		first.wantUnknown(t, "orders", 1)
+		first.wantUnknown(t, "refunds", 1)
+	})
+}
+
+func TestSweptDoesNotAddToCountOfSameOperation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		store := newStore()
+		traced := newInstance(t, store)
+		traced.request("orders", "a")
+		newSweeper(t, traced.fixture, store, nil).sweep("orders", 100)
+		traced.sweep("all", 100)
+		traced.wantUnknown(t, "orders", 1)
+	})
+}
