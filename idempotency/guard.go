@@ -67,13 +67,15 @@ type guardState struct {
 //   - If it did not, the operation is executed.
 //   - If the outcome cannot be determined, the record becomes UNKNOWN. An
 //     operator can list such records and resolve them with [Guard.Resolve].
+//     If the interrupted execution succeeds after all, its result resolves the
+//     record, provided that s implements [Resolver].
 //
 // A failed execution may already have taken effect, so an error frees the key
 // only if it is marked with [NoEffect].
 //
 // # Limitations
 //
-// A store can lose records, for example through Redis eviction or failover to a
+// A store can lose records, for example through a restart or a failover to a
 // lagging replica. The next retry then executes the operation again. If
 // duplicates are unacceptable, also enforce a database constraint, such as a
 // unique index on the user and idempotency key. The record and the operation's
@@ -210,7 +212,7 @@ type Info struct {
 //   - It rolls back and frees the key if fn fails, panics, exceeds ExecTimeout
 //     or returns a response larger than MaxResponse.
 //   - It also rolls back if a lease of pgstore.Hold ends before the commit, or
-//     if fn misuses Hold. The error wraps the Locker's reason, or [ErrInvalid].
+//     if fn misuses a lock. The error wraps the Locker's reason, or [ErrInvalid].
 //   - If the commit may or may not have succeeded, the error wraps
 //     [ErrUnknown] and [Info.Ran] is true. A retry finds out.
 //   - If the commit needed a synchronous standby, a replay waits for it too. If

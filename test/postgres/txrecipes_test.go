@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// mount, sellHandler, chargeKey and enqueueReceipt are the recipes in docs/http.md.
+// mount, sellHandler, refreshRates, chargeKey and enqueueReceipt are the recipes in docs/http.md.
 
 func mount(mux *http.ServeMux, prefix string, protect func(http.Handler) http.Handler, router http.Handler) {
 	mux.Handle(prefix+"/", protect(http.StripPrefix(prefix, router)))
@@ -42,6 +42,10 @@ func sellHandler(locker *redlock.Locker, sell func(context.Context) error, wakeW
 		pgstore.AfterCommit(ctx, wakeWorker)
 		w.WriteHeader(http.StatusCreated)
 	}
+}
+
+func refreshRates(ctx context.Context, locker *redlock.Locker, refresh func(context.Context, *redlock.Lease) error) error {
+	return locker.WithMaxWait(time.Second).Do(context.WithoutCancel(ctx), "rates", refresh)
 }
 
 func chargeKey(ctx context.Context) string {
@@ -136,4 +140,17 @@ func TestSellRecipeSeparatesHeldLockFromOutage(t *testing.T) {
 	if sales != 1 {
 		t.Errorf("got %d sales, want 1", sales)
 	}
+}
+
+func TestRecipeForUnrelatedLockCommits(t *testing.T) {
+	s, locker := newShop(t, directDrivers[0]), redlocktest.NewNodes(3).Locker(t, redlock.Config{TTL: time.Minute, MaxTTL: time.Minute})
+	h := protect(t, s.guard(t, 1, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
+		err := refreshRates(r.Context(), locker, func(context.Context, *redlock.Lease) error { return nil })
+		if errors.Is(err, redlock.ErrInvalid) { // on a busy machine, the wait can run out
+			t.Error(err)
+		}
+		s.createOrder(w, r)
+	})
+	wantResponse(t, post(h, "k"), 201, "")
+	s.wantOrders(t, "k", 1)
 }
