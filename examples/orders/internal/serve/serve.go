@@ -73,11 +73,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	if err != nil {
 		return fmt.Errorf("-locks: %w", err)
 	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		locker.Close(ctx) // unreleased locks expire with their TTL
-	}()
+	defer closeLocker(locker)
 
 	c := shop.Config{
 		DB: pool, Log: log, Submit: httpguard.Quorum(locker), Locks: locker, Place: shop.Place,
@@ -141,6 +137,13 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	log.Info("listening", "addr", listener.Addr().String())
 	watch := measure.Watch(locker)
 	return serve(ctx, listener, measure.Handler(service, watch), service.Wait, service.Work, watch.Run)
+}
+
+// closeLocker closes locker within a second. Unreleased locks expire with their TTL.
+func closeLocker(locker *redlock.Locker) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	locker.Close(ctx)
 }
 
 // purgeRecords deletes expired idempotency records every minute until ctx is
