@@ -14,8 +14,8 @@ import (
 // 5 seconds, it cancels the contexts of the remaining requests.
 func serve(ctx context.Context, listener net.Listener, handler http.Handler, drain func(context.Context) error, work ...func(context.Context)) error {
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
-	requests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancelRequests()
+	requests, cancelRequests := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelRequests(http.ErrServerClosed)
 	server.BaseContext = func(net.Listener) context.Context { return requests }
 	worked := make(chan struct{})
 	go func() { // serve waits for it
@@ -36,7 +36,8 @@ func serve(ctx context.Context, listener net.Listener, handler http.Handler, dra
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	// A waiting duplicate could outlast the shutdown. An order that has started ignores this cancellation.
-	interrupt := time.AfterFunc(5*time.Second, cancelRequests)
+	// Without a cause, SubmitOnce would take it for a disconnect, and delay it.
+	interrupt := time.AfterFunc(5*time.Second, func() { cancelRequests(http.ErrServerClosed) })
 	defer interrupt.Stop()
 	err := server.Shutdown(last)
 	select {

@@ -10,7 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 // A pipeListener accepts the connections that are sent to it.
@@ -37,6 +39,12 @@ func TestShutdownInterruptsWaitersThenDrains(t *testing.T) {
 			<-r.Context().Done()
 			answered.Store(true)
 		})
+		once, err := httpguard.SubmitOnce(httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{
+			Principal: func(*http.Request) string { return "u1001" },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
 		drain := func(ctx context.Context) error {
 			drained.Store(answered.Load())
 			return ctx.Err()
@@ -44,11 +52,11 @@ func TestShutdownInterruptsWaitersThenDrains(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		listener := make(pipeListener)
 		ended := make(chan error)
-		go func() { ended <- serve(ctx, listener, waiter, drain) }()
+		go func() { ended <- serve(ctx, listener, once(waiter), drain) }()
 		near, far := net.Pipe()
 		defer near.Close()
 		listener <- far
-		io.WriteString(near, "GET / HTTP/1.1\r\nHost: shop\r\n\r\n")
+		io.WriteString(near, "POST / HTTP/1.1\r\nHost: shop\r\n\r\n")
 		go io.Copy(io.Discard, near)
 		synctest.Wait()
 
