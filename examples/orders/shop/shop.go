@@ -32,7 +32,7 @@ const (
 type Config struct {
 	DB      *sql.DB           // PostgreSQL database with the tables in schema.sql
 	Log     *slog.Logger      // receives request logs and worker errors
-	Submit  httpguard.Locker  // blocks double submits of requests without an idempotency key
+	Submit  httpguard.Locker  // blocks double submits without an idempotency key; BestEffort, unless NeedRedis is set
 	Records idempotency.Store // stores the first response for each idempotency key; sweeps need an [idempotency.Lister]
 	Place   Placer            // writes the order; normally [Place]
 	Pay     Partner           // charges the customer

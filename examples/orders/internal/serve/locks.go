@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
@@ -44,4 +45,12 @@ func (s Settings) lockConfig() (redlock.Config, error) {
 		return cfg, errors.New("-locks mixes a Cluster with other kinds of nodes, whose keys its hash tag would rename: list only Clusters, or none")
 	}
 	return cfg, nil
+}
+
+// clickConfig derives from cfg the configuration for a double-submit guard that lets orders proceed
+// without Redis. It has its own prefix, because BestEffort voids exclusion for any keys that it shares.
+func clickConfig(cfg redlock.Config) redlock.Config {
+	cfg.BestEffort, cfg.Fenced, cfg.Strict = true, false, false
+	cfg.KeyPrefix = strings.Replace(cfg.KeyPrefix, "lock", "click", 1)
+	return cfg
 }

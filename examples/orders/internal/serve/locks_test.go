@@ -45,6 +45,46 @@ func TestLockConfigFollowsKindOfNodes(t *testing.T) {
 	}
 }
 
+func TestClickConfigHasItsOwnPrefix(t *testing.T) {
+	for prefix, want := range map[string]string{"lock:": "click:", "{lock}:": "{click}:"} {
+		if got := clickConfig(redlock.Config{KeyPrefix: prefix}).KeyPrefix; got != want {
+			t.Errorf("beside %s: got %s, want %s", prefix, got, want)
+		}
+	}
+}
+
+func TestOrderWithoutKeyFollowsRedisDownPolicy(t *testing.T) {
+	redisproc.Require(t)
+	for policy, want := range map[string]int{"database": http.StatusCreated, "refuse": http.StatusServiceUnavailable} {
+		t.Run(policy, func(t *testing.T) {
+			t.Parallel()
+			node, err := redisproc.Start(t.Context(), redisproc.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { node.Close() })
+			dsn := server.DSN(newDatabase(t))
+			lengthen := func(p *Parts) { p.Locks.MaxTTL = time.Hour } // the first quarantine outlasts the test
+			i := startWithLocks(t, 1, dsn, node.Addr(), lengthen, "-strict", "-redis-down", policy)[0]
+			order := func(when string, product int64) {
+				t.Helper()
+				if err := local.Stock(t.Context(), dsn, product, 1, 1999); err != nil {
+					t.Fatal(err)
+				}
+				status, body := i.send(t, "POST", "/orders", "", fmt.Sprintf(`{"productId":%d,"quantity":1}`, product))
+				if status != want {
+					t.Errorf("%s: got %d %s, want %d", when, status, body, want)
+				}
+			}
+			order("in the first quarantine", 42)
+			if err := node.Kill(); err != nil {
+				t.Fatal(err)
+			}
+			order("in an outage", 43)
+		})
+	}
+}
+
 func TestShopSurvivesSentinelFailover(t *testing.T) {
 	requireFailoverServer(t)
 	t.Parallel()
@@ -162,23 +202,23 @@ func submit(h http.Handler, r *http.Request) (status int) {
 
 func TestDoubleClickDuringQuarantine(t *testing.T) {
 	for _, test := range []struct {
-		name        string
-		instances   int
-		requireLock bool
-		want        []int
+		name       string
+		instances  int
+		bestEffort bool
+		want       []int
 	}{
-		{"one instance", 1, false, []int{200, 429}},
-		{"two instances", 2, false, []int{200, 200}},
-		{"one instance that requires the lock", 1, true, []int{503, 503}},
-		{"two instances that require the lock", 2, true, []int{503, 503}},
+		{"one instance that relies on the database", 1, true, []int{200, 429}},
+		{"two instances that rely on the database", 2, true, []int{200, 429}},
+		{"one instance that requires the lock", 1, false, []int{503, 503}},
+		{"two instances that require the lock", 2, false, []int{503, 503}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				var handlers []http.Handler
 				for range test.instances {
-					locker := httpguard.Quorum(nodes.Locker(t, redlock.Config{}))
-					handlers = append(handlers, guard(t, locker, test.requireLock, func() { time.Sleep(2 * time.Second) }))
+					locker := httpguard.Quorum(nodes.Locker(t, redlock.Config{BestEffort: test.bestEffort}))
+					handlers = append(handlers, guard(t, locker, !test.bestEffort, func() { time.Sleep(2 * time.Second) }))
 				}
 				doubleClick := func() []int {
 					statuses := make(chan int)

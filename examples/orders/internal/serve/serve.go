@@ -74,9 +74,16 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		return fmt.Errorf("-locks: %w", err)
 	}
 	defer closeLocker(locker)
+	clicks := locker
+	if s.RedisDown == "database" {
+		if clicks, err = redlock.Dial(s.Locks, clickConfig(p.Locks)); err != nil {
+			return fmt.Errorf("-locks: %w", err)
+		}
+		defer closeLocker(clicks)
+	}
 
 	c := shop.Config{
-		DB: pool, Log: log, Submit: httpguard.Quorum(locker), Locks: locker, Place: shop.Place,
+		DB: pool, Log: log, Submit: httpguard.Quorum(clicks), Locks: locker, Place: shop.Place,
 		Pay: partner.Client(p.Client, s.Partner, s.PartnerIDs), AskOnce: !s.PartnerIDs,
 		NeedRedis: s.RedisDown == "refuse", Lease: s.Lease,
 		Checked: func(found []shop.Violation, err error) {
