@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 // Exactly one of many duplicates sent to three instances runs, regardless of
@@ -73,11 +74,12 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 	return count.Load(), decided
 }
 
-// During a lock outage, each instance still rejects local duplicates.
+// During an outage of a BestEffort Locker, each instance still rejects local duplicates.
 func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		lock := newMemoryLock()
-		lock.fails = redlock.ErrNoQuorum
+		nodes := redlocktest.NewNodes(1)
+		nodes[0].Down()
+		lock := httpguard.Quorum(nodes.Locker(t, redlock.Config{BestEffort: true}))
 		var told decisions
 		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Decided: told.count}, slow(3*time.Second))
 		var all sync.WaitGroup
@@ -99,9 +101,8 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 		}
 		go record(h, request("POST", "/slow", "{}"))
 		time.Sleep(time.Second)
-		lock.mu.Lock()
-		lock.fails = nil
-		lock.mu.Unlock()
+		nodes[0].Up()
+		time.Sleep(time.Second)
 		if got := record(h, request("POST", "/slow", "{}")); got.status != http.StatusTooManyRequests {
 			t.Errorf("after the lock recovered: got %d, want 429", got.status)
 		}
@@ -119,7 +120,6 @@ func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 		time.Sleep(time.Second)
 		lock.mu.Lock()
 		clear(lock.held)
-		lock.fails = redlock.ErrNoQuorum
 		lock.mu.Unlock()
 		time.Sleep(20 * time.Second)
 		if got := status(h); got != http.StatusTooManyRequests {

@@ -61,8 +61,8 @@ func ExampleSubmitOnce() {
 		Window:    true, // also reject a click that follows a quick response
 		Keyed:     true, // the route has no Idempotent
 		Decided: func(r *http.Request, d httpguard.Decision, err error) {
-			if d == httpguard.Bypassed {
-				log.Print("unguarded: ", err) // also record a metric and alert on it
+			if d == httpguard.Unavailable {
+				log.Print("responding with 503: ", err) // also record a metric and alert on it
 			}
 		},
 	})

@@ -103,8 +103,7 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 	close(o.end)
 	var last error
 	decided := func(_ *http.Request, _ httpguard.Decision, err error) { last = err }
-	strict := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, RequireLock: true, Decided: decided}, o)
-	lenient := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Decided: decided}, o)
+	h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Decided: decided}, o)
 	const key = "submit:u1:POST:/orders:44136fa355b3678a"
 	steal := func(server *redisproc.Server) {
 		t.Helper()
@@ -117,7 +116,7 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 
 	steal(servers[0])
 	steal(servers[1])
-	held := record(strict, request("POST", "/orders", ""))
+	held := record(h, request("POST", "/orders", ""))
 	wantProblem(t, held, http.StatusTooManyRequests, "submitted-twice")
 	if after, _ := strconv.Atoi(held.header.Get("Retry-After")); after < 10 || after > 60 {
 		t.Errorf("Retry-After %q, want 10 to 60", held.header.Get("Retry-After"))
@@ -132,12 +131,66 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantProblem(t, record(strict, request("POST", "/orders", "")), http.StatusServiceUnavailable, "guard-unavailable")
+	wantProblem(t, record(h, request("POST", "/orders", "")), http.StatusServiceUnavailable, "guard-unavailable")
 	if !errors.Is(last, redlock.ErrNoQuorum) {
 		t.Errorf("one stolen, two dead: %v", last)
 	}
-	if got := record(lenient, request("POST", "/orders", "")); got.status != http.StatusCreated {
-		t.Errorf("without RequireLock: %d %s", got.status, got.body)
+}
+
+func TestOnlyBestEffortProceedsWithoutQuorum(t *testing.T) {
+	redisproc.Require(t)
+	type custom struct{ httpguard.Locker }
+	for name, c := range map[string]struct {
+		bestEffort, requireLock, custom bool
+		inQuarantine, inOutage          httpguard.Decision
+	}{
+		"default":                 {false, false, false, httpguard.Unavailable, httpguard.Unavailable},
+		"BestEffort":              {true, false, false, httpguard.Admitted, httpguard.Bypassed},
+		"BestEffort, RequireLock": {true, true, false, httpguard.Admitted, httpguard.Unavailable},
+		"custom":                  {true, false, true, httpguard.Admitted, httpguard.Unavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, err := redisproc.Start(t.Context(), redisproc.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer server.Close()
+			lockConfig := serverConfig
+			lockConfig.BestEffort, lockConfig.MaxTTL = c.bestEffort, time.Hour // the first quarantine outlasts the test
+			locker, err := redlock.Dial([]string{server.Addr()}, lockConfig)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { locker.Close(t.Context()) }) // the context is done, so Close does not wait for the dead node
+			lock := httpguard.Quorum(locker)
+			if c.custom {
+				lock = custom{lock}
+			}
+			var decision httpguard.Decision
+			var cause error
+			h := submitOnceOn(t, lock, httpguard.SubmitConfig{
+				TTL: serverTTL, RequireLock: c.requireLock,
+				Decided: func(_ *http.Request, d httpguard.Decision, err error) { decision, cause = d, err },
+			}, http.HandlerFunc(created))
+			submit := func(path string, want httpguard.Decision) {
+				t.Helper()
+				got := record(h, request("POST", path, "{}"))
+				if decision != want || errors.Is(cause, redlock.ErrNoQuorum) == (want == httpguard.Admitted) {
+					t.Errorf("%s: got %v because of %v, want %v", path, decision, cause, want)
+				}
+				if want == httpguard.Unavailable {
+					wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
+				} else {
+					isOrder(t, got, false)
+				}
+			}
+			submit("/quarantine", c.inQuarantine)
+			if err := server.Kill(); err != nil {
+				t.Fatal(err)
+			}
+			submit("/outage", c.inOutage)
+		})
 	}
 }
 

@@ -196,6 +196,21 @@ func TestWindowIgnoresNotice(t *testing.T) {
 	})
 }
 
+// bestEffortLockerOn returns a BestEffort Locker for nodes that is closed when the test ends.
+func bestEffortLockerOn(t *testing.T, nodes []*nodetest.Node) *redlock.Locker {
+	t.Helper()
+	var all []redlock.Node
+	for _, n := range nodes {
+		all = append(all, n)
+	}
+	locker, err := redlock.New(all, redlock.Config{BestEffort: true, Clock: clock.NewSkewed(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { locker.Close(context.Background()) })
+	return locker
+}
+
 // postWithin posts a new order to h with a deadline, and returns the status and the time taken.
 func postWithin(h http.Handler, deadline time.Duration) (status int, took time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
@@ -215,7 +230,7 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 					var decision httpguard.Decision
 					var cause error
 					decided := func(_ *http.Request, d httpguard.Decision, err error) { decision, cause = d, err }
-					h := submitOnceOn(t, httpguard.Quorum(lockerOn(t, nodes, nil)), httpguard.SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
+					h := submitOnceOn(t, httpguard.Quorum(bestEffortLockerOn(t, nodes)), httpguard.SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
 					time.Sleep(time.Second)
 					var resume []func()
 					for _, n := range nodes {

@@ -30,9 +30,8 @@ type SubmitConfig struct {
 	// TTL. It cannot be combined with Window.
 	Renew bool
 
-	// RequireLock rejects requests with status 503 while the [Locker] is unavailable. If false,
-	// requests proceed and each instance rejects only local duplicates, since availability usually
-	// matters more than catching every double click. Decided is called in both cases.
+	// RequireLock rejects requests with status 503 while a BestEffort Locker is unavailable, as
+	// with any other [Locker]. If false, they proceed, and each instance rejects only its own duplicates.
 	RequireLock bool
 
 	// MaxBody is the maximum size of a request body in bytes. Larger requests are rejected with

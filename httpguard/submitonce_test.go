@@ -229,7 +229,7 @@ type decisions [httpguard.Abandoned + 1]atomic.Int64
 
 func (d *decisions) count(_ *http.Request, decision httpguard.Decision, _ error) { d[decision].Add(1) }
 
-func TestOnlyErrHeldCauses429(t *testing.T) {
+func TestCustomLockerFailureCauses503(t *testing.T) {
 	for _, err := range []error{
 		redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrClosed, redlock.ErrInvalid, errors.New("some other"),
 		context.DeadlineExceeded,
@@ -245,19 +245,14 @@ func TestOnlyErrHeldCauses429(t *testing.T) {
 				told = append(told, err)
 			}}
 			got := record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
-			if got.status != http.StatusCreated || decided[httpguard.Bypassed].Load() != 1 {
-				t.Errorf("%d, %d bypassed; want it handled and counted", got.status, decided[httpguard.Bypassed].Load())
-			}
-			cfg.RequireLock = true
-			got = record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
 			wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
 			if got.header.Get("Retry-After") == "" || decided[httpguard.Unavailable].Load() != 1 {
 				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[httpguard.Unavailable].Load())
 			}
-			if len(told) != 2 || !errors.Is(told[0], err) || !errors.Is(told[1], err) {
+			if len(told) != 1 || !errors.Is(told[0], err) {
 				t.Errorf("Decided received errors %v", told)
 			}
-			if runs := o.runs.Load(); runs != 1 {
+			if runs := o.runs.Load(); runs != 0 {
 				t.Errorf("%d runs", runs)
 			}
 		})

@@ -25,6 +25,7 @@ type access struct{ l *Locker }
 
 func (a access) Now() clock.Instant { return a.l.clock.Now() }
 func (a access) Drift() clock.Drift { return a.l.cfg.Drift }
+func (a access) BestEffort() bool   { return a.l.cfg.BestEffort }
 
 // NodeTimeout returns Config.NodeTimeout, which is zero if the default applies.
 func (a access) NodeTimeout() time.Duration  { return a.l.cfg.NodeTimeout }

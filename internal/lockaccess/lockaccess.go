@@ -35,6 +35,8 @@ type Access[L any] interface {
 	Backoff(n int) time.Duration
 	// NodeTimeout returns Config.NodeTimeout, which is zero if the default applies.
 	NodeTimeout() time.Duration
+	// BestEffort returns Config.BestEffort.
+	BestEffort() bool
 	// Sleep waits for d. It fails if ctx is done or the Locker is closed.
 	Sleep(ctx context.Context, d time.Duration) error
 

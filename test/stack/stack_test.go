@@ -74,7 +74,13 @@ func (d *deployment) orderDistinct(t *testing.T, prefix string, n int) {
 	for i := 0; i < n && ctx.Err() == nil; i++ {
 		g.Go(func() error {
 			kind := kinds[i%len(kinds)]
-			if got := d.order(i, kind, fmt.Sprint("product=", i%products), fmt.Sprint(prefix, i)); got.status != http.StatusCreated {
+			order := func() response { return d.order(i, kind, fmt.Sprint("product=", i%products), fmt.Sprint(prefix, i)) }
+			got := order()
+			for retries := 0; retries < 10 && strings.Contains(got.detail, "#guard-unavailable"); retries++ {
+				time.Sleep(time.Second) // as Retry-After asks
+				got = order()
+			}
+			if got.status != http.StatusCreated {
 				return fmt.Errorf("request %d, %+v: got %+v", i, kind, got)
 			}
 			return nil
@@ -183,14 +189,13 @@ func testMetricsDescribeEveryLayer(t *testing.T, d *deployment) {
 		}
 		return total
 	}
-	// A stall of the machine can make SubmitOnce bypass the lock for a few requests.
-	bypassed := sum(`quorumlock_submit_decisions_total{.*decision="bypassed"`)
-	if bypassed > distinctRequests/100 {
-		t.Errorf("%d requests bypassed the lock", bypassed)
+	// A stall of the machine can make SubmitOnce answer a few requests with 503.
+	if unavailable := sum(`quorumlock_submit_decisions_total{.*decision="unavailable"`); unavailable > distinctRequests/100 {
+		t.Errorf("%d requests found the lock unavailable", unavailable)
 	}
-	admitted := orders - records - bypassed
 	for series, want := range map[string]int{
-		`quorumlock_submit_decisions_total{.*decision="admitted"`:                 admitted,
+		`quorumlock_submit_decisions_total{.*decision="admitted"`:                 orders - records,
+		`quorumlock_submit_decisions_total{.*decision="bypassed"`:                 0,
 		`quorumlock_submit_decisions_total{.*decision="refused"`:                  4 * copies,
 		`quorumlock_idempotency_claims_total{.*outcome="created".* /orders"`:      records,
 		`quorumlock_idempotency_claims_total{.*outcome="replay".* /orders"`:       4 * copies,
