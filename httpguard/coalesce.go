@@ -103,11 +103,11 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 	case Admitted, Bypassed:
 		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
 		// A localLease keeps rejecting duplicates in this process. Use one if the Locker is
-		// unavailable, and with Renew, in case the Locker's lease is lost while the handler runs.
+		// unavailable, and with renewal, in case the Locker's lease is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
 			leaveOpen, lease = true, s.newLocalLease(key, attempt)
-		case s.Renew:
+		case s.Renew || s.hold > 0:
 			leaveOpen, lease = true, &combinedLease{lease, s.newLocalLease(key, attempt)}
 		}
 		return adm, lease

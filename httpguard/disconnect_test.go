@@ -18,8 +18,8 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 		cancelAt, deadline, wantEnd time.Duration
 		cause, wantErr              error
 	}{
-		"disconnect":                {time.Second, never, defaultTTL, nil, context.Canceled},
-		"disconnect after TTL":      {time.Minute, never, time.Minute, nil, context.Canceled},
+		"disconnect":                {time.Second, never, defaultHold, nil, context.Canceled},
+		"late disconnect":           {time.Minute, never, time.Minute, nil, context.Canceled},
 		"deadline":                  {never, time.Second, time.Second, errSlow, context.DeadlineExceeded},
 		"disconnect, then deadline": {time.Second, 2 * time.Second, 2 * time.Second, nil, context.DeadlineExceeded},
 		"cancellation with a cause": {time.Second, never, time.Second, errShutdown, context.Canceled},

@@ -33,9 +33,10 @@ const (
 	defaultDocs    = "https://github.com/quorumlock/quorumlock/blob/main/docs/http.md"
 	defaultMessage = "An identical request was just submitted, so this one was not processed. " +
 		"Check the result of the first request before you submit it again."
-	defaultTTL = 5 * time.Second
-	maxCodings = 5
-	maxParts   = 1000
+	defaultTTL  = 5 * time.Second
+	defaultHold = 30 * time.Second
+	maxCodings  = 5
+	maxParts    = 1000
 
 	outageThreshold = 500 * time.Millisecond // how long Quorum retries without a quorum
 	minAttempt      = 100 * time.Millisecond // how long its last retry may take

@@ -53,13 +53,13 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 	})
 }
 
-// Without Renew, the lease expires during a slow handler. With Renew, it lasts
+// With only a TTL, the lease expires during a slow handler. With Renew, it lasts
 // until the handler returns.
 func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
 			locker := lockerOn(t, newMemoryNodes(), nil)
-			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
+			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: defaultTTL, Renew: renewed}, slow(8*time.Second))
 			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
 			go status(h)
 			time.Sleep(4900 * time.Millisecond)

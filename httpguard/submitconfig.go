@@ -18,7 +18,8 @@ type SubmitConfig struct {
 	Principal func(*http.Request) string
 
 	// TTL limits how long a request holds its lock, unless Renew is set. If the process crashes,
-	// the user can resubmit after this time. If zero, it is 5 seconds.
+	// the user can resubmit after this time. If zero, it is 5 seconds, but a running handler keeps
+	// its lock for up to 30 seconds. [redlock.Config.MaxHold] can stop that renewal sooner.
 	TTL time.Duration
 
 	// Window holds the lock for the full TTL after it is acquired, regardless of the outcome, so
@@ -26,8 +27,8 @@ type SubmitConfig struct {
 	// when the handler returns, and a quick handler runs for both clicks of a double click.
 	Window bool
 
-	// Renew keeps renewing the lock until the handler returns, even beyond the
-	// TTL. It cannot be combined with Window.
+	// Renew keeps renewing the lock until the handler returns, however long that
+	// takes. It cannot be combined with Window.
 	Renew bool
 
 	// RequireLock rejects requests with status 503 while a BestEffort Locker is unavailable, as
@@ -74,6 +75,7 @@ type SubmitConfig struct {
 
 const (
 	defaultTTL     = 5 * time.Second
+	defaultHold    = 30 * time.Second // without TTL and Renew, how long a handler keeps its lock and outlasts a disconnect
 	defaultMaxBody = 1 << 20
 	defaultMessage = "An identical request was just submitted, so this one was not processed. " + checkFirst
 )

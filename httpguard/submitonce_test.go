@@ -338,7 +338,7 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 		{true, 8100 * time.Millisecond, 200},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Renew: c.renew}, slow(8*time.Second))
+			h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: defaultTTL, Renew: c.renew}, slow(8*time.Second))
 			go status(h)
 			time.Sleep(c.at)
 			if got := status(h); got != c.want {

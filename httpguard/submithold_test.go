@@ -1,0 +1,275 @@
+package httpguard_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
+)
+
+// forEachLock runs test in virtual time, with and without Window, on each kind of Locker. Its
+// argument returns a new instance of one service. In the outage, it always returns the first.
+func forEachLock(t *testing.T, test func(t *testing.T, instance func(http.Handler) http.Handler)) {
+	configs := map[string]redlock.Config{"default": {}, "short MaxTTL": {MaxTTL: 6 * time.Second}, "outage": {BestEffort: true}}
+	for _, kind := range []string{"default", "short MaxTTL", "outage", "custom"} {
+		for _, window := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s,Window=%t", kind, window), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					nodes, custom := redlocktest.NewNodes(1), newMemoryLock()
+					cfg := httpguard.SubmitConfig{Window: window}
+					if kind == "outage" {
+						nodes[0].Down()
+					}
+					var latest http.Handler
+					test(t, func(next http.Handler) http.Handler {
+						if kind == "custom" {
+							return submitOnceOn(t, custom, cfg, next)
+						}
+						if latest == nil || kind != "outage" {
+							latest = submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, configs[kind])), cfg, next)
+						}
+						return latest
+					})
+				})
+			})
+		}
+	}
+}
+
+// slowOrders returns a handler that counts an order after d, unless its context ends first.
+func slowOrders(d time.Duration, orders *atomic.Int64) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-time.After(d):
+			orders.Add(1)
+		case <-r.Context().Done():
+		}
+	})
+}
+
+// startSubmission sends the request of status to h in the background, and returns its client's disconnect.
+func startSubmission(t *testing.T, h http.Handler) (disconnect func()) {
+	ctx, disconnect := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { record(h, request("POST", "/orders", "{}").WithContext(ctx)) })
+	t.Cleanup(running.Wait)
+	return disconnect
+}
+
+func TestDoubleClickOnSlowHandlerGivesOneOrder(t *testing.T) {
+	for _, gap := range []time.Duration{700 * time.Millisecond, 7 * time.Second} {
+		t.Run(gap.String(), func(t *testing.T) {
+			forEachLock(t, func(t *testing.T, instance func(http.Handler) http.Handler) {
+				var orders atomic.Int64
+				handler := slowOrders(8*time.Second, &orders)
+				disconnect := startSubmission(t, instance(handler))
+				time.Sleep(gap)
+				disconnect()
+				other := instance(handler)
+				if got := status(other); got != http.StatusTooManyRequests {
+					t.Errorf("second click: got %d, want 429", got)
+				}
+				time.Sleep(9*time.Second - gap)
+				if got := orders.Load(); got != 1 {
+					t.Errorf("%d orders, want 1", got)
+				}
+				if got := status(other); got != http.StatusOK {
+					t.Errorf("after the handler: got %d, want 200", got)
+				}
+			})
+		})
+	}
+}
+
+func TestHungHandlerFreesItsUser(t *testing.T) {
+	for _, sameInstance := range []bool{false, true} {
+		forEachLock(t, func(t *testing.T, instance func(http.Handler) http.Handler) {
+			var runs atomic.Int64
+			hung := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				runs.Add(1)
+				time.Sleep(defaultHold + 10*time.Second)
+			})
+			h := instance(hung)
+			startSubmission(t, h)
+			for runs.Load() == 0 {
+				time.Sleep(time.Millisecond)
+			}
+			if !sameInstance {
+				h = instance(hung)
+			}
+			time.Sleep(defaultHold - 10*time.Millisecond)
+			got := record(h, request("POST", "/orders", "{}"))
+			wantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
+			time.Sleep(20 * time.Millisecond)
+			startSubmission(t, h)
+			time.Sleep(time.Second)
+			if got := runs.Load(); got != 2 {
+				t.Errorf("after the limit: %d runs, want 2", got)
+			}
+			time.Sleep(10 * time.Second) // the first handler returns, and must not free the lock of the second
+			if got := status(h); got != http.StatusTooManyRequests {
+				t.Errorf("after the hung handler returned: got %d, want 429", got)
+			}
+		})
+	}
+}
+
+func TestDefaultWindowOutlastsRenewedHandler(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := submitOnceOn(t, httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{Window: true}, slow(3*time.Second))
+		status(h)
+		time.Sleep(1900 * time.Millisecond)
+		if got := status(h); got != http.StatusTooManyRequests {
+			t.Errorf("within the window: got %d, want 429", got)
+		}
+		time.Sleep(200 * time.Millisecond)
+		if got := status(h); got != http.StatusOK {
+			t.Errorf("after the window: got %d, want 200", got)
+		}
+	})
+}
+
+func TestRetryAfterOnAnotherInstance(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes, at   time.Duration
+		least, most string
+	}{
+		"rest of the window": {100 * time.Millisecond, 3500 * time.Millisecond, "2", "2"},
+		"renewed lease":      {25 * time.Second, 20 * time.Second, "1", "5"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				nodes := redlocktest.NewNodes(3)
+				instance := func() http.Handler {
+					return submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{Window: true}, slow(c.takes))
+				}
+				startSubmission(t, instance())
+				time.Sleep(c.at)
+				after := record(instance(), request("POST", "/orders", "{}")).header.Get("Retry-After")
+				if len(after) != 1 || after < c.least || after > c.most {
+					t.Errorf("Retry-After %q, want %s to %s", after, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+func TestExplicitTTLOrRenewReplacesDefaultHold(t *testing.T) {
+	const takes = time.Minute
+	for name, c := range map[string]struct {
+		cfg         httpguard.SubmitConfig
+		grace, held time.Duration
+	}{
+		"TTL":         {httpguard.SubmitConfig{TTL: defaultTTL}, defaultTTL, defaultTTL},
+		"long TTL":    {httpguard.SubmitConfig{TTL: 40 * time.Second}, 40 * time.Second, 40 * time.Second},
+		"TTL, Window": {httpguard.SubmitConfig{TTL: defaultTTL, Window: true}, defaultTTL, defaultTTL},
+		"Renew":       {httpguard.SubmitConfig{Renew: true}, defaultTTL, takes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				lock, begun := newMemoryLock(), time.Now()
+				disconnect := startSubmission(t, submitOnceOn(t, lock, c.cfg, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+					<-r.Context().Done()
+					if got := time.Since(begun); got != c.grace {
+						t.Errorf("the context ended after %v, want %v", got, c.grace)
+					}
+					time.Sleep(takes - time.Since(begun))
+				})))
+				synctest.Wait()
+				disconnect()
+				other := submitOnceOn(t, lock, c.cfg, http.HandlerFunc(created))
+				time.Sleep(c.held - time.Millisecond)
+				before := status(other)
+				time.Sleep(2 * time.Millisecond)
+				if after := status(other); before != http.StatusTooManyRequests || after != http.StatusCreated {
+					t.Errorf("got %d before %v and %d after, want 429 and 201", before, c.held, after)
+				}
+			})
+		})
+	}
+}
+
+func TestMaxHoldLeavesOnlyLocalRejection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		instance := func(next http.Handler) http.Handler {
+			return submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{MaxHold: 2 * time.Second})), httpguard.SubmitConfig{}, next)
+		}
+		h := instance(slow(20 * time.Second))
+		startSubmission(t, h)
+		time.Sleep(10 * time.Second)
+		if same, other := status(h), status(instance(http.HandlerFunc(created))); same != http.StatusTooManyRequests || other != http.StatusCreated {
+			t.Errorf("got %d on the same instance and %d on another, want 429 and 201", same, other)
+		}
+	})
+}
+
+func TestDefaultTTLAboveMaxTTLIsRejected(t *testing.T) {
+	locker := redlocktest.NewNodes(1).Locker(t, redlock.Config{MaxTTL: 2 * time.Second})
+	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: userHeader})
+	if err == nil || !strings.Contains(err.Error(), "raise MaxTTL") {
+		t.Errorf("got %v, want advice on MaxTTL", err)
+	}
+}
+
+func TestCloseDoesNotWaitForDefaultHold(t *testing.T) {
+	for _, at := range []time.Duration{100 * time.Millisecond, 7 * time.Second} { // before and after renewals begin
+		bubble.Test(t, func(t *testing.T) {
+			nodes := redlocktest.NewNodes(3)
+			locker := nodes.Locker(t, redlock.Config{})
+			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true}, slow(time.Minute))
+			startSubmission(t, h)
+			time.Sleep(at)
+			begun := time.Now()
+			if err := locker.Close(t.Context()); err != nil || time.Since(begun) > time.Second {
+				t.Errorf("Close returned %v after %v", err, time.Since(begun))
+			}
+			wantProblem(t, record(h, request("POST", "/other", "{}")), http.StatusServiceUnavailable, "guard-unavailable")
+			other := submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{}, http.HandlerFunc(created))
+			if got := status(other); got != http.StatusCreated {
+				t.Errorf("on another instance: got %d, want 201", got)
+			}
+		})
+	}
+}
+
+func TestDefaultHoldInsideAndOutsideIdempotent(t *testing.T) {
+	for _, inside := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			order := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(8 * time.Second)
+				if r.Context().Err() == nil {
+					created(w, r)
+				}
+			})
+			lock, cfg := httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{Keyed: true}
+			h := s.handler
+			if inside {
+				s.create = submitOnceOn(t, lock, cfg, order).ServeHTTP
+			} else {
+				s.create, h = order, submitOnceOn(t, lock, cfg, s.handler)
+			}
+			ctx, disconnect := context.WithCancel(t.Context())
+			go record(h, keyed("k1", "{}").WithContext(ctx))
+			time.Sleep(7 * time.Second)
+			disconnect()
+			wantProblem(t, record(h, keyed("k2", "{}")), http.StatusTooManyRequests, "submitted-twice")
+			time.Sleep(2 * time.Second)
+			isOrder(t, record(h, keyed("k1", "{}")), true)
+			synctest.Wait() // for the release
+			isOrder(t, record(h, keyed("k2", "{}")), false)
+		})
+	}
+}

@@ -1,0 +1,38 @@
+package postgres
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
+)
+
+func TestSubmitOnceWorksInsideAndOutsideTxGuard(t *testing.T) {
+	for _, place := range []string{"inside", "outside"} {
+		t.Run(place, func(t *testing.T) {
+			s := newShop(t, directDrivers[0])
+			g := s.guard(t, 2, pgstore.TxConfig{})
+			locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{})
+			once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: oneUser, Keyed: true})
+			must(t, err)
+			var h http.Handler
+			order := func(w http.ResponseWriter, r *http.Request) {
+				if r.Header.Get("Idempotency-Key") == "first" {
+					wantResponse(t, post(h, "second"), http.StatusTooManyRequests, "")
+				}
+				s.createOrder(w, r)
+			}
+			if place == "inside" {
+				h = protect(t, g, httpguard.IdempotentConfig{}, once(http.HandlerFunc(order)).ServeHTTP)
+			} else {
+				h = once(protect(t, g, httpguard.IdempotentConfig{}, order))
+			}
+			wantResponse(t, post(h, "first"), http.StatusCreated, "")
+			s.wantOrders(t, "first", 1)
+			s.wantOrders(t, "second", 0)
+		})
+	}
+}
