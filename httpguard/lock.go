@@ -62,12 +62,6 @@ type quorumLocker struct {
 	inOutage *atomic.Bool    // set after outageThreshold without a quorum, to stop retries; cleared on recovery
 }
 
-// isBestEffort reports whether locker is the result of Quorum for a BestEffort Locker.
-func isBestEffort(locker Locker) bool {
-	q, ok := locker.(quorumLocker)
-	return ok && lockaccess.To(q.locker).BestEffort()
-}
-
 const (
 	// outageThreshold is how long TryAcquire retries without a quorum before it
 	// considers the lock unavailable.
