@@ -73,14 +73,17 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	if err != nil {
 		return fmt.Errorf("-locks: %w", err)
 	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		locker.Close(ctx) // unreleased locks expire with their TTL
-	}()
+	defer closeLocker(locker)
+	clicks := locker
+	if s.RedisDown == "database" {
+		if clicks, err = redlock.Dial(s.Locks, clickConfig(p.Locks)); err != nil {
+			return fmt.Errorf("-locks: %w", err)
+		}
+		defer closeLocker(clicks)
+	}
 
 	c := shop.Config{
-		DB: pool, Log: log, Submit: httpguard.Quorum(locker), Locks: locker, Place: shop.Place,
+		DB: pool, Log: log, Submit: httpguard.Quorum(clicks), Locks: locker, Place: shop.Place,
 		Pay: partner.Client(p.Client, s.Partner, s.PartnerIDs), AskOnce: !s.PartnerIDs,
 		NeedRedis: s.RedisDown == "refuse", Lease: s.Lease,
 		Checked: func(found []shop.Violation, err error) {
@@ -131,6 +134,13 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	log.Info("listening", "addr", listener.Addr().String())
 	watch := measure.Watch(locker)
 	return serve(ctx, listener, measure.Handler(service, watch), service.Wait, service.Work, watch.Run)
+}
+
+// closeLocker closes locker within a second. Unreleased locks expire with their TTL.
+func closeLocker(locker *redlock.Locker) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	locker.Close(ctx)
 }
 
 // openPool returns a pool of up to size connections, which stay open while idle.
