@@ -45,6 +45,11 @@ type SubmitConfig struct {
 	// instead of r.Body, which is not rewound for the handler.
 	Intent func(r *http.Request, body []byte) []byte
 
+	// PathAliases declares that paths which outer middleware rewrites to the same path name the same
+	// resource; see [IdempotentConfig.PathAliases]. If false, requests are duplicates only if their
+	// clients sent the same path.
+	PathAliases bool
+
 	// Message is the problem detail of the 429 response to a duplicate. If empty, it is "An
 	// identical request was just submitted, so this one was not processed. Check the result of the
 	// first request before you submit it again."

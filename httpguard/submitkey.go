@@ -12,9 +12,9 @@ import (
 
 // submitKey returns the lock key for a request, built from the user, method, URL and a digest of
 // intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
-// and method are escaped and the digest has a fixed length.
-func submitKey(user string, r *http.Request, intent []byte) string {
-	target := r.URL.EscapedPath()
+// and method are escaped and the digest has a fixed length. aliases is SubmitConfig.PathAliases.
+func submitKey(user string, r *http.Request, aliases bool, intent []byte) string {
+	target := keylessPath(r, aliases)
 	if query := sortedQuery(r.URL.RawQuery); query != "" {
 		target += "?" + query
 	}

@@ -4,8 +4,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // lockedKey returns the key that SubmitOnce locks for r.
@@ -41,5 +43,29 @@ func TestSubmitKeyHasItsDocumentedForm(t *testing.T) {
 		if got := lockedKey(t, r); got != c.want {
 			t.Errorf("%s of %q: %s\nwant %s", c.target, c.body, got, c.want)
 		}
+	}
+}
+
+func TestSubmitOnceComparesThePathThatWasSent(t *testing.T) {
+	for _, c := range []struct {
+		second  string
+		aliases bool
+		want    int
+	}{
+		{"/shipments/7/cancel", false, http.StatusCreated},
+		{"/7/cancel", false, http.StatusCreated},
+		{"/orders/7/cancel", false, http.StatusTooManyRequests},
+		{"/shipments/7/cancel", true, http.StatusTooManyRequests},
+		{"/shipments/8/cancel", true, http.StatusCreated},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			cfg := httpguard.SubmitConfig{Window: true, PathAliases: c.aliases}
+			h := mounted(submitOnceOn(t, newMemoryLock(), cfg, answers(http.StatusCreated)))
+			record(h, request("POST", "/orders/7/cancel", "{}"))
+			if got := record(h, request("POST", c.second, "{}")).status; got != c.want {
+				t.Errorf("%s with PathAliases %t: got %d, want %d", c.second, c.aliases, got, c.want)
+			}
+			time.Sleep(time.Minute) // until the windows have ended
+		})
 	}
 }
