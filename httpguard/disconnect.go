@@ -40,6 +40,9 @@ func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context
 	return c, endGrace
 }
 
+// DelayedParent tells a Locker that c does not outlive the handler of an enclosing guard.
+func (c *graceContext) DelayedParent() context.Context { return c.Context }
+
 func (c *graceContext) Done() <-chan struct{} { return c.done }
 
 func (c *graceContext) Err() error {

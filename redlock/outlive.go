@@ -17,8 +17,11 @@ func mayOutlive(ctx, ancestor context.Context) bool {
 // cancelingParent returns the parent whose end is known to end ctx, or nil. It runs none of the
 // application's code: the String method of a context would format its values, which can block.
 func cancelingParent(ctx context.Context) context.Context {
-	if c, ok := ctx.(*leaseContext); ok {
+	switch c := ctx.(type) {
+	case *leaseContext:
 		return c.Context
+	case interface{ DelayedParent() context.Context }: // from httpguard.SubmitOnce
+		return c.DelayedParent()
 	}
 	v := reflect.Indirect(reflect.ValueOf(ctx))
 	if v.Kind() != reflect.Struct {

@@ -36,3 +36,16 @@ func TestSubmitOnceWorksInsideAndOutsideTxGuard(t *testing.T) {
 		})
 	}
 }
+
+func TestLockIsRefusedBehindSubmitOnceInTxGuard(t *testing.T) {
+	s, locker := newShop(t, directDrivers[0]), redlocktest.NewNodes(3).Locker(t, redlock.Config{})
+	once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: oneUser})
+	must(t, err)
+	h := protect(t, s.guard(t, 1, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, err := locker.Acquire(r.Context(), "stock:42")
+		wantErr(t, "Acquire", err, redlock.ErrInvalid)
+		s.createOrder(w, r)
+	})).ServeHTTP)
+	wantResponse(t, post(h, ""), http.StatusInternalServerError, "pgstore.Hold")
+	s.wantOrders(t, "", 0)
+}
