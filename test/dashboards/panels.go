@@ -69,7 +69,7 @@ var library = []row{
 		{"Store latency by step", "s", quantiles("quorumlock_idempotency_store_duration_seconds", "", "quorumlock_idempotency_step"),
 			"An executed request makes at least two store calls. A replay needs only one.", false},
 		{"Submissions by decision", "ops", rate("quorumlock_submit_decisions_total", "quorumlock_submit_decision", "{{quorumlock_submit_decision}}"),
-			"refused: a duplicate submission, such as a double click. bypassed: admitted unchecked because locks were unavailable.", false},
+			"refused: a duplicate submission, such as a double click. unavailable: rejected with 503 because locks were unavailable. bypassed: admitted unchecked instead, with BestEffort.", false},
 	}},
 }
 
