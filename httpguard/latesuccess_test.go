@@ -47,3 +47,29 @@ func TestLateSuccessDoesNotConfirmRepeatWithoutKey(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyLateSuccessResolvesUnknownOutcome(t *testing.T) {
+	for _, c := range []struct {
+		status   int
+		means    httpguard.Effect
+		resolves bool
+	}{{201, 0, true}, {303, 0, true}, {402, httpguard.Final, true}, {400, 0, false}, {409, 0, false}, {500, 0, false}} {
+		bubble.Test(t, func(t *testing.T) {
+			g := newGuard(t, unrenewedStore{memstore.New(clock.NewSkewed(1))}, idempotency.Config{Clock: clock.NewSkewed(1)})
+			retry := idempotentOn(t, g, httpguard.IdempotentConfig{}, answers(http.StatusTeapot))
+			first := record(idempotentOn(t, g, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(time.Minute)
+				wantProblem(t, record(retry, keyed("k", "{}")), http.StatusConflict, "outcome-unknown")
+				httpguard.RunOf(r.Context()).Means(c.means)
+				w.WriteHeader(c.status)
+			})), keyed("k", "{}"))
+			last := record(retry, keyed("k", "{}"))
+			if !c.resolves {
+				wantProblem(t, last, http.StatusConflict, "outcome-unknown")
+			}
+			if first.status != c.status || c.resolves && last.status != c.status {
+				t.Errorf("%+v: got status %d, and then %d", c, first.status, last.status)
+			}
+		})
+	}
+}

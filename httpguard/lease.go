@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // runWithLease serves a request for a guard without transactions. It runs next under a lease on c's key, and stores
@@ -31,6 +32,9 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 		effect := i.decideEffect(c, run, rec.status)
 		if effect != Final {
 			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.status))
+		}
+		if rec.status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
+			return i.encodeResponse(rec), guardaccess.ErrReject
 		}
 		return i.encodeResponse(rec), nil
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // takeOver reconciles the earlier attempts, and executes fn only if they certainly had no effect.
@@ -31,7 +32,7 @@ func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Insta
 	case happened:
 		stop()
 		info.Replayed = true
-		info.StoreErr = g.complete(detached, ex, verdict.result)
+		info.StoreErr = g.complete(detached, ex, verdict.result, false)
 		info.Stored = info.StoreErr == nil
 		if verdict.result.Tombstone {
 			info.Replayed = false
@@ -82,7 +83,10 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	stop()
 	switch {
 	case err == nil:
-		info.StoreErr = g.complete(detached, ex, result)
+		info.StoreErr = g.complete(detached, ex, result, true)
+	case err == guardaccess.ErrReject:
+		info.StoreErr = g.complete(detached, ex, result, false)
+		err = nil
 	case hadNoEffect(err):
 		info.StoreErr = g.abandon(detached, ex, g.defaultRetry())
 	default:
@@ -93,12 +97,12 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	return result, info, maskNoEffect(err)
 }
 
-// complete stores r as the result of ex, which marks its record SUCCESS.
-func (g *Guard) complete(ctx context.Context, ex *Execution, r Result) error {
+// complete stores r as the result of ex, which marks its record SUCCESS. succeeded says that ex
+// itself took effect. Only then may r resolve a record that a retry has made UNKNOWN.
+func (g *Guard) complete(ctx context.Context, ex *Execution, r Result, succeeded bool) error {
 	request := ex.Completion(r)
 	resolver, ok := g.store.(Resolver)
-	executed := !ex.Takeover || ex.reconciled   // otherwise r is the Reconciler's
-	mayResolve := ok && executed && !g.windowed // a windowed record may be a deliberate repeat's by now
+	mayResolve := ok && succeeded && !g.windowed // a windowed record may be a deliberate repeat's by now
 	return g.callStore(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
 		_, err := g.store.Complete(ctx, request)
 		if mayResolve && errors.Is(err, ErrLeaseLost) {

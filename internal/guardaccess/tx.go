@@ -75,7 +75,8 @@ type ReplayTx interface {
 
 var (
 	// ErrReject asks the Guard to undo the operation's writes but commit its record, with Tx.Reject. An
-	// idempotency.Func returns it, unwrapped, together with the result that retries will get.
+	// idempotency.Func returns it, unwrapped, together with the result that retries will get. A Guard
+	// with a Store keeps that result too, but does not let it resolve an UNKNOWN record.
 	ErrReject = errors.New("the request was rejected")
 
 	// ErrRolledBack indicates that a transaction is known not to have committed.
