@@ -34,7 +34,8 @@ type Locker interface {
 
 // A Lease is a lock acquired by [Locker.TryAcquire]. [*redlock.Lease] implements it.
 type Lease interface {
-	// KeepAlive renews the lease until it is released or lost.
+	// KeepAlive renews the lease in the background, until it is released or lost. It may be called
+	// during or after Release, and must then have no effect.
 	KeepAlive()
 
 	// Release unlocks the key if the lease still holds it, even if ctx is done.

@@ -273,3 +273,46 @@ func TestDefaultHoldInsideAndOutsideIdempotent(t *testing.T) {
 		})
 	}
 }
+
+// A loopingLock has leases whose KeepAlive returns only when they are released.
+type loopingLock struct{ httpguard.Locker }
+
+type loopingLease struct {
+	httpguard.Lease
+	released chan struct{}
+}
+
+func (l loopingLock) WithTTL(ttl time.Duration) (httpguard.Locker, error) {
+	inner, err := l.Locker.WithTTL(ttl)
+	return loopingLock{inner}, err
+}
+
+func (l loopingLock) TryAcquire(ctx context.Context, key string) (httpguard.Lease, error) {
+	lease, err := l.Locker.TryAcquire(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	return loopingLease{lease, make(chan struct{})}, nil
+}
+
+func (l loopingLease) KeepAlive() {
+	l.Lease.KeepAlive()
+	<-l.released
+}
+
+func (l loopingLease) Release(ctx context.Context) error {
+	close(l.released)
+	return l.Lease.Release(ctx)
+}
+
+func TestReleaseDoesNotWaitForKeepAlive(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := submitOnceOn(t, loopingLock{newMemoryLock()}, httpguard.SubmitConfig{}, slow(2*time.Second))
+		for range 2 {
+			if got := status(h); got >= http.StatusBadRequest {
+				t.Errorf("got status %d, want a success", got)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
