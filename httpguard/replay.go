@@ -49,9 +49,10 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, c guardCall,
 	if length != nil {
 		response.Header["Content-Length"] = length
 	}
+	coding := response.Header.Get("Content-Encoding")
 	if !decompressIfRefused(&response, r, i.MaxResponse) {
 		p := replayUnavailableProblem(response.Header.Get("Location"))
-		p.detail = "The request was already processed. To get its response, repeat it with the original Accept-Encoding."
+		p.detail = "The request was already processed. To get its response, repeat it with Accept-Encoding: " + coding
 		p.write(w, r, i.DocsURL)
 		return
 	}
