@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -24,7 +23,7 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 		}
 		result := i.encodeResponse(rec)
 		if result.Tombstone {
-			return idempotency.Result{}, i.tooLargeMistake()
+			return idempotency.Result{}, tooLargeMistake(rec.limit)
 		}
 		return result, ending
 	})
@@ -35,6 +34,9 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 	i.answerAfterTx(w, r, c, rec, err)
 }
 
+// maxUnstored limits a response that no record stores, because it waits for the commit in memory.
+const maxUnstored = 64 << 20
+
 // runUnrecorded runs next in a transaction for a keyless request, without checking for duplicates.
 func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
 	c := guardCall{guard: i.guard, keyless: true}
@@ -43,7 +45,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 		return
 	}
 	defer removeUploads(r, r.MultipartForm)
-	rec := newTxRecorder(w, math.MaxInt64) // nothing stores the response
+	rec := newTxRecorder(w, max(i.MaxResponse, maxUnstored))
 	ctx, removeKept := keepUploads(r.Context())
 	defer removeKept()
 	buffered := r.Body.(*bufferedBody)
@@ -71,7 +73,7 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	case failsWithStatusOK(rec.snapshot):
 		return mistake("answered in a protocol that reports failures with status 200")
 	case rec.overflowed:
-		return i.tooLargeMistake()
+		return tooLargeMistake(rec.limit)
 	case rec.isTruncated():
 		return mistake("wrote a response shorter than its Content-Length")
 	case run.effect == Final:
@@ -102,8 +104,8 @@ type mistake string
 func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
 
 // tooLargeMistake returns the error that rolls back a handler whose response exceeds MaxResponse.
-func (i *idempotent) tooLargeMistake() mistake {
-	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", i.MaxResponse))
+func tooLargeMistake(limit int64) mistake {
+	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", limit))
 }
 
 // answerAfterTx responds once the transaction has ended with err. It sends the handler's response

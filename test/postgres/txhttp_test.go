@@ -206,6 +206,15 @@ func TestTxGuardLimitsOnlyStoredResponses(t *testing.T) {
 	}
 	s.wantOrders(t, "k", 1)
 
+	wantResponse(t, post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
+		export(w, r)
+		chunk := make([]byte, size)
+		for range 30 {
+			w.Write(chunk)
+		}
+	}), ""), 500, "67108864 bytes")
+	s.wantOrders(t, "k", 1)
+
 	s.atCommit(t, "RAISE EXCEPTION 'refused'")
 	wantResponse(t, post(h, ""), 503, "nothing was saved") // the response still waits for the commit
 }
