@@ -3,6 +3,8 @@ package httpguard
 import (
 	"context"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // A graceContext ignores a client's disconnect until a fixed time after the context's creation. SubmitOnce
@@ -25,7 +27,9 @@ func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context
 		until = deadline
 	}
 	held, endGrace := context.WithDeadline(context.Background(), until)
-	c := &graceContext{Context: parent, done: make(chan struct{})}
+	c := &graceContext{done: make(chan struct{})}
+	//lint:ignore SA1029 the Gin adapter needs a string
+	c.Context = context.WithValue(parent, guardaccess.ParentKey, [2]context.Context{c, parent})
 	context.AfterFunc(parent, func() {
 		defer close(c.done)
 		c.err = parent.Err()
@@ -39,9 +43,6 @@ func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context
 	})
 	return c, endGrace
 }
-
-// DelayedParent tells a Locker that c does not outlive the handler of an enclosing guard.
-func (c *graceContext) DelayedParent() context.Context { return c.Context }
 
 func (c *graceContext) Done() <-chan struct{} { return c.done }
 

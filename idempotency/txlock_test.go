@@ -148,7 +148,7 @@ func TestLockWithChildOfOperationsContextIsRefused(t *testing.T) {
 		f.wantRefusal(t, func(ctx context.Context) (refusal error) {
 			ctx, cancel := context.WithTimeout(struct{ context.Context }{ctx}, time.Second)
 			defer cancel()
-			cache.Do(context.WithValue(ctx, key{}, 1), "outer", func(ctx context.Context, _ *redlock.Lease) error {
+			cache.Do(&struct{ context.Context }{context.WithValue(ctx, key{}, 1)}, "outer", func(ctx context.Context, _ *redlock.Lease) error {
 				refusal = f.locker.Do(ctx, "a", withLease(useTx))
 				return nil
 			})

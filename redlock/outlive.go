@@ -3,6 +3,8 @@ package redlock
 import (
 	"context"
 	"reflect"
+
+	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 // mayOutlive reports whether ctx may remain active after its ancestor is canceled, as with
@@ -14,26 +16,28 @@ func mayOutlive(ctx, ancestor context.Context) bool {
 	return ctx == nil
 }
 
-// cancelingParent returns the parent whose end is known to end ctx, or nil. It runs none of the
-// application's code: the String method of a context would format its values, which can block.
+// cancelingParent returns the parent whose end is known to end ctx, or nil. It does not call the
+// String method of ctx, which would format the application's values, and so could block.
 func cancelingParent(ctx context.Context) context.Context {
-	switch c := ctx.(type) {
-	case *leaseContext:
-		return c.Context
-	case interface{ DelayedParent() context.Context }: // from httpguard.SubmitOnce
-		return c.DelayedParent()
+	if pair, ok := ctx.Value(guardaccess.ParentKey).([2]context.Context); ok && pair[0] == ctx {
+		return pair[1]
 	}
 	v := reflect.Indirect(reflect.ValueOf(ctx))
 	if v.Kind() != reflect.Struct {
 		return nil
 	}
-	if pkg := v.Type().PkgPath(); pkg != "context" && pkg != "os/signal" {
+	field, ok := v.Type().FieldByName("Context")
+	if !ok || !field.Anonymous { // of the standard contexts, only that of WithoutCancel does not embed its parent
 		return nil
 	}
-	// Each of the standard library's contexts embeds its parent, except that of WithoutCancel.
-	parent := v.FieldByName("Context")
-	if !parent.IsValid() {
+	embedded, err := v.FieldByIndexErr(field.Index)
+	if err != nil {
 		return nil
 	}
-	return parent.Interface().(context.Context)
+	parent, ok := embedded.Interface().(context.Context)
+	standard := v.Type().PkgPath() == "context" || v.Type().PkgPath() == "os/signal"
+	if ok && (standard || parent.Done() == ctx.Done()) {
+		return parent
+	}
+	return nil
 }

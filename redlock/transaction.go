@@ -27,7 +27,7 @@ func (l *Locker) checkOutsideTx(ctx context.Context) error {
 		return nil
 	}
 	operation := scope.Running()
-	if operation == nil || mayOutlive(callerContext(ctx), operation) {
+	if operation == nil || mayOutlive(ctx, operation) {
 		return nil
 	}
 	scope.Forbid(lockedInTx)

@@ -81,19 +81,35 @@ func TestGinContextCopyHasFinishedTransaction(t *testing.T) {
 func TestGinContextTakesLocksOnlyThroughHold(t *testing.T) {
 	forEachGinContext(t, func(t *testing.T, s *service, serve func(gin.HandlerFunc) reply) {
 		locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{TTL: never, MaxTTL: never, NodeTimeout: never / 5})
-		got := serve(func(c *gin.Context) {
-			locker.Do(c, "stock", func(ctx context.Context, _ *redlock.Lease) error {
-				s.purchase(ctx)
-				return nil
+		for name, lock := range map[string]func(*gin.Context){
+			"Acquire": func(c *gin.Context) { locker.Acquire(c, "stock") },
+			"Acquire with a timeout": func(c *gin.Context) {
+				ctx, cancel := context.WithTimeout(c, never)
+				defer cancel()
+				locker.Acquire(ctx, "stock")
+			},
+			"Tx inside a detached Do": func(c *gin.Context) {
+				locker.Do(context.WithoutCancel(c), "stock", func(ctx context.Context, _ *redlock.Lease) error {
+					s.purchase(ctx)
+					return nil
+				})
+			},
+		} {
+			got := serve(func(c *gin.Context) {
+				lock(c)
+				s.purchase(c)
+				c.Status(http.StatusCreated)
 			})
-			c.Status(http.StatusCreated)
-		})
-		if got.status != http.StatusInternalServerError || !strings.Contains(got.body, "pgstore.Hold") {
-			t.Errorf("got %+v, want a 500 that names pgstore.Hold", got)
+			if got.status != http.StatusInternalServerError || !strings.Contains(got.body, "pgstore.Hold") {
+				t.Fatalf("%s: got %+v, want a 500 that names pgstore.Hold", name, got)
+			}
 		}
 		s.runs.Store(0)
-		got = serve(func(c *gin.Context) {
+		got := serve(func(c *gin.Context) {
 			if _, err := pgstore.Hold(c, locker, "stock"); err != nil {
+				t.Error(err)
+			}
+			if err := locker.Do(context.WithoutCancel(c), "rates", func(context.Context, *redlock.Lease) error { return nil }); err != nil {
 				t.Error(err)
 			}
 			s.purchase(c)

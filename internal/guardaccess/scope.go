@@ -47,6 +47,10 @@ func (m HoldMistake) Error() string { return "the operation " + string(m) }
 // keys. Programs have copies of the Gin adapter, so its value must not change.
 const scopeKey = "quorumlock.transaction"
 
+// ParentKey is the context key of a [2]context.Context: a context with a Done channel of its own, and
+// the parent that it does not outlive. SubmitOnce and the Gin adapter set it, so it must not change.
+const ParentKey = "quorumlock.parent"
+
 // WithScope returns a context that carries s, which may be nil.
 func WithScope(ctx context.Context, s Scope) context.Context {
 	//lint:ignore SA1029 see scopeKey

@@ -56,10 +56,14 @@ func runHandlers(c *gin.Context, w http.ResponseWriter, r *http.Request) bool {
 		c.Next()
 		return false
 	}
-	for _, key := range []string{"quorumlock.run", "quorumlock.transaction"} { // for handlers that pass c as a context
+	for key, value := range map[string]any{ // for handlers that pass c as a context
+		"quorumlock.run":         r.Context().Value("quorumlock.run"),
+		"quorumlock.transaction": r.Context().Value("quorumlock.transaction"),
+		"quorumlock.parent":      [2]context.Context{c, r.Context()},
+	} {
 		earlier, _ := c.Get(key)
 		defer c.Set(key, earlier)
-		c.Set(key, r.Context().Value(key))
+		c.Set(key, value)
 	}
 	outer := c.Writer
 	inner := &writer{ResponseWriter: outer, guard: w, size: -1}
