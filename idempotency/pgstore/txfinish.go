@@ -3,7 +3,6 @@ package pgstore
 import (
 	"context"
 	"database/sql"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -52,10 +51,16 @@ func (t *operationTx) commitChecked(ctx context.Context, marked bool, check func
 // Reject undoes the operation's writes, and commits only the record with response, unless check fails.
 // The record gets no standby mark: a failover has no writes to lose.
 func (t *operationTx) Reject(ctx context.Context, response []byte, check func() error) error {
-	values := strings.NewReplacer("{key}", hex.EncodeToString([]byte(t.claim.Key.String())),
-		"{response}", hex.EncodeToString(response), "{retention}", fmt.Sprint(micros(t.claim.Retention)))
-	if _, err := t.exec(ctx, values.Replace(t.stmts.reject)); err != nil {
+	if _, err := t.exec(ctx, undoAndSeal); err != nil {
 		return t.fail(ctx, err)
+	}
+	_, err := t.exec(ctx, passRejection, t.claim.Key.String(), response, micros(t.claim.Retention))
+	if err == nil {
+		_, err = t.exec(ctx, t.stmts.reject)
+	}
+	if err != nil { // as after a write by a goroutine that has outlived the operation
+		t.rollback(ctx)
+		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, addRemedy(err))
 	}
 	return t.commitChecked(ctx, false, check)
 }

@@ -29,7 +29,13 @@ const (
 	setSavepoint     = "SAVEPOINT quorumlock_claimed"
 	releaseSavepoint = "RELEASE " + setSavepoint
 	undoToSavepoint  = "ROLLBACK TO " + setSavepoint
+	undoAndSeal      = undoToSavepoint + "; SET TRANSACTION READ ONLY"
 )
+
+// passRejection passes a key, a response and a retention in microseconds to txreject.sql. In the text
+// of that statement, they would reach logs and traces.
+const passRejection = `SELECT set_config('quorumlock.key', $1, true) || set_config('quorumlock.response', encode($2::bytea, 'hex'), true)
+	|| set_config('quorumlock.retention', $3::bigint::text, true) IS NULL`
 
 const keepsSnapshot = "SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')"
 
@@ -64,7 +70,7 @@ type txStatements struct {
 	tryLock         string // tries to take the key's advisory lock, which a running claim holds
 	beginUnrecorded string // sets the timeouts and savepoint of a transaction without a record
 	finish          string // replaces the claim's tombstone with the response
-	reject          string // undoes the operation's writes, and stores the response
+	reject          string // stores the response of passRejection
 	lockForReplay   string // locks a record, so that a replay's commit waits for a standby
 	retainMarked    string // extends the retention of a record whose replays wait for a standby
 
@@ -93,7 +99,7 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		tryLock:         "SELECT " + tryLock,
 		beginUnrecorded: timeouts + ";" + setSavepoint,
 		finish:          in(txFinishSource, "{setmark}", mark),
-		reject:          in(txRejectSource, "{undo}", undoToSavepoint),
+		reject:          in(txRejectSource, "{release}", releaseSavepoint),
 		read:            in(txReadSource),
 		lockForReplay:   in(lockForReplay),
 		retainMarked:    in(retainMarked),

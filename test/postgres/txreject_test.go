@@ -1,10 +1,16 @@
 package postgres
 
 import (
+	"context"
+	"encoding/hex"
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
@@ -56,4 +62,38 @@ func TestRejectionIsReplayedWhateverItsText(t *testing.T) {
 			t.Errorf("got %d %.200q, want the stored rejection", w.Code, w.Body)
 		}
 	})
+}
+
+// statementLog records the text of statements, as a tracer or the server's log would.
+type statementLog struct {
+	mu   sync.Mutex // guards text
+	text string
+}
+
+func (l *statementLog) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text += data.SQL
+	return ctx
+}
+
+func (*statementLog) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestRejectionStaysOutOfStatementText(t *testing.T) {
+	const secret = "alice@example.com"
+	s, log := newShop(t, directDrivers[0]), new(statementLog)
+	config, err := pgx.ParseConfig(s.dsn)
+	must(t, err)
+	config.Tracer = log
+	db := stdlib.OpenDB(*config)
+	t.Cleanup(func() { db.Close() })
+	g := s.guardOn(t, txPool{db: db}, pgstore.TxConfig{})
+	wantResponse(t, post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, secret, http.StatusConflict)
+	}), secret), http.StatusConflict, secret)
+	must(t, g.Wait(t.Context()))
+	leaked := strings.Contains(log.text, secret) || strings.Contains(log.text, hex.EncodeToString([]byte(secret)))
+	if leaked || !strings.Contains(log.text, "ROLLBACK TO") {
+		t.Errorf("got these statements, want a rejection without its key and body:\n%s", log.text)
+	}
 }
