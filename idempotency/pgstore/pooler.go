@@ -3,6 +3,7 @@ package pgstore
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
@@ -46,6 +47,7 @@ func (s *Store) bindsLate(ctx context.Context) (late bool, err error) {
 		params[i] = fmt.Sprintf("$%d::int", i+1)
 	}
 	statement := strings.ReplaceAll(bindSource, "{params}", strings.Join(params, ", "))
+	statement += "-- " + rand.Text() // behind a pooler, another driver may have prepared the same text
 	err = s.db.QueryRowContext(ctx, statement, make([]any, probeArgs)...).Scan(&late)
 	if err != nil && isMisbound(err) {
 		return true, nil

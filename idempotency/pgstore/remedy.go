@@ -48,7 +48,7 @@ func addBeginRemedy(err error) error {
 		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)
 	}
 	if errors.Is(err, driver.ErrBadConn) { // lib/pq hides the text of a fatal error
-		return fmt.Errorf("pgstore: begin transaction: %w: if a pooler has pool_mode=statement, use pool_mode=transaction", err)
+		return fmt.Errorf("pgstore: begin transaction: %w: if a pooler has pool_mode=statement, use pool_mode=transaction; for a Store, binary_parameters=yes is enough", err)
 	}
 	if sqlState(err) == "0A000" { // a standby rejects the BEGIN READ WRITE of lib/pq
 		return fmt.Errorf("pgstore: begin transaction: %w: %s", err, readOnlyRemedy)

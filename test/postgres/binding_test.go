@@ -285,3 +285,21 @@ func TestStoreWithLibPQLeavesConnectionClean(t *testing.T) {
 	}
 	wantClean("a timeout")
 }
+
+// A Store on pgx leaves its statements prepared in the pooler's session.
+func TestStoreIsNotMisledByStatementsOfAnotherDriver(t *testing.T) {
+	_, table := newTable(t)
+	dsn := pooler(t, "transaction").DSN("postgres")
+	_, other := openStore(t, table, "pgx", dsn)
+	other.Get(t.Context(), order) // may fail on a statement that an earlier client has prepared
+	p := newProxy(t, dsn)
+	_, s := openStore(t, table, "postgres", p.dsn)
+	get := func() {
+		_, err := s.Get(t.Context(), order)
+		wantErr(t, "Get", err, idempotency.ErrNotFound)
+	}
+	get()
+	if n := countRoundTrips(p, get); n != 4 {
+		t.Errorf("Get took %d round trips, want the 4 of a transaction", n)
+	}
+}
