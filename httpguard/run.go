@@ -116,8 +116,8 @@ func isRejection(status int) bool {
 // handler returns without writing a response, either after its context is
 // canceled or behind Echo or Gin.
 //
-// With a transactional guard, Final commits the handler's writes whatever the
-// status. The other effects roll them back, and need a status of 400 or above.
+// With a transactional guard, Final commits the handler's writes whatever the status of its
+// complete response. The other effects roll them back, and need a status of 400 or above.
 func (r *Run) Means(e Effect) {
 	if r != nil {
 		r.effect = e
