@@ -291,7 +291,8 @@ func TestStoreIsNotMisledByStatementsOfAnotherDriver(t *testing.T) {
 	_, table := newTable(t)
 	dsn := pooler(t, "transaction").DSN("postgres")
 	_, other := openStore(t, table, "pgx", dsn)
-	other.Get(t.Context(), order) // may fail on a statement that an earlier client has prepared
+	_, err := other.Get(t.Context(), order)
+	wantErr(t, "Get", err, idempotency.ErrNotFound)
 	p := newProxy(t, dsn)
 	_, s := openStore(t, table, "postgres", p.dsn)
 	get := func() {
