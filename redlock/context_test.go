@@ -120,8 +120,8 @@ func TestNestedAcquireFormatsNoValueOfItsContext(t *testing.T) {
 		l := newLocker(t, nodes, Config{})
 		type sessionKey struct{}
 		session := new(countingStringer)
-		err := l.Do(context.WithValue(t.Context(), sessionKey{}, session), "a", func(ctx context.Context, _ *Lease) error {
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
+		err := l.Do(t.Context(), "a", func(ctx context.Context, _ *Lease) error {
+			ctx, cancel := context.WithTimeout(context.WithValue(ctx, sessionKey{}, session), time.Second)
 			defer cancel()
 			_, err := l.Acquire(ctx, "a")
 			return err
