@@ -8,6 +8,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -22,6 +23,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
@@ -248,6 +250,8 @@ func storeCalls(t *testing.T, db *sql.DB, s *pgstore.Store) []call {
 				_, _, err = g.Do(ctx, requestFor("in transaction"), respondWith(new(atomic.Int32), "o1001"))
 				must(t, err)
 			}
+			reject := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusConflict) }
+			wantResponse(t, post(protect(t, g, httpguard.IdempotentConfig{}, reject), "rejected"), http.StatusConflict, "")
 			wantErr(t, "Resolve", g.Resolve(ctx, order, 1, idempotency.DidNotHappen()), idempotency.ErrNotUnknown)
 			return g.Wait(ctx)
 		}},
