@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/quorumlock/quorumlock/httpguard"
@@ -47,6 +49,64 @@ func TestRejectionCommitsNoWriteOfLeftoverGoroutine(t *testing.T) {
 			s.wantOrders(t, key, 0)
 		}
 	})
+}
+
+// A hookedPool begins transactions that call a hook before each Exec and the commit.
+type hookedPool struct {
+	*pgxpool.Pool
+}
+
+type hookedTx struct {
+	pgx.Tx
+	hook func() // set by the handler
+}
+
+func (p hookedPool) Begin(ctx context.Context) (*hookedTx, error) {
+	tx, err := p.Pool.Begin(ctx)
+	return &hookedTx{tx, func() {}}, err
+}
+
+func (tx *hookedTx) Exec(ctx context.Context, statement string, args ...any) (pgconn.CommandTag, error) {
+	tx.hook()
+	return tx.Tx.Exec(ctx, statement, args...)
+}
+
+func (tx *hookedTx) Commit(ctx context.Context) error {
+	tx.hook()
+	return tx.Tx.Commit(ctx)
+}
+
+// One late write is made before each of the guard's steps in turn.
+func TestRejectionCommitsNoWriteBetweenItsSteps(t *testing.T) {
+	s := newShop(t, txDriver{name: "pgxpool"})
+	config := pgstore.TxConfig{Table: s.schema + ".idempotency_record", StoreTimeout: waitTimeout}
+	g, err := pgstore.NewTxGuardPgx(t.Context(), hookedPool{s.pool(t, 1).native}, config)
+	must(t, err)
+	t.Cleanup(func() { must(t, g.Wait(patience(t))) })
+	for late := 1; ; late++ {
+		key, steps := strconv.Itoa(late), 0
+		w := post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
+			tx := pgstore.TxPgx[*hookedTx](r.Context())
+			tx.hook = func() {
+				steps++
+				if steps == late {
+					tx.Tx.Exec(t.Context(), s.insertStatement(), key)
+				}
+			}
+			http.Error(w, "sold out", http.StatusConflict)
+		}), key)
+		s.wantOrders(t, key, 0)
+		if steps < late {
+			wantResponse(t, w, http.StatusConflict, "sold out")
+			if steps < 3 {
+				t.Errorf("the guard took %d steps, want an undo, a write and a commit", steps)
+			}
+			return
+		}
+		if w.Code != http.StatusConflict && w.Code != http.StatusServiceUnavailable {
+			t.Errorf("write before step %d: got %d %s, want 409 or 503", late, w.Code, w.Body)
+		}
+	}
 }
 
 func TestRejectionIsReplayedWhateverItsText(t *testing.T) {
