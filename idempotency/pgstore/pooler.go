@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -65,10 +64,6 @@ func isMisbound(err error) bool {
 // transact calls f in a transaction, and commits unless a statement failed.
 func (s *Store) transact(ctx context.Context, f func(querier) error) error {
 	conn, err := s.begin(ctx)
-	// Unlike sql.DB, sql.Conn does not try another connection. After a restart, all idle ones are dead.
-	for idle := s.db.Stats().Idle; idle >= 0 && errors.Is(err, driver.ErrBadConn); idle-- {
-		conn, err = s.begin(ctx)
-	}
 	if err != nil {
 		return addBeginRemedy(err)
 	}
@@ -88,19 +83,26 @@ func (s *Store) transact(ctx context.Context, f func(querier) error) error {
 // transaction. That may happen as soon as the caller has given up, which a Guard does within
 // StoreTimeout, and so before the lease expires.
 func (s *Store) begin(ctx context.Context) (*sql.Conn, error) {
-	conn, err := s.db.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	timeout := time.Minute
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = max(time.Until(deadline), time.Millisecond) // zero would mean none
-	}
-	if _, err := conn.ExecContext(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED;\n"+timeoutsSQL(timeout)); err != nil {
+	// Unlike sql.DB, sql.Conn does not try another connection. After a restart, all idle ones are
+	// dead. Drivers have no common error for that, but repeating a BEGIN is harmless after any.
+	for idle := s.db.Stats().Idle; ; idle-- {
+		conn, err := s.db.Conn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		timeout := time.Minute
+		if deadline, ok := ctx.Deadline(); ok {
+			timeout = max(time.Until(deadline), time.Millisecond) // zero would mean none
+		}
+		_, err = conn.ExecContext(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED;\n"+timeoutsSQL(timeout))
+		if err == nil {
+			return conn, nil
+		}
 		discard(conn)
-		return nil, err
+		if idle == 0 {
+			return nil, err
+		}
 	}
-	return conn, nil
 }
 
 // discard closes conn instead of returning it to the pool, because its transaction may be open.

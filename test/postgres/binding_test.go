@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +17,9 @@ import (
 )
 
 var claimOfOrder = idempotency.ClaimRequest{Key: order, Fingerprint: printOfX, Owner: "a", Lease: time.Hour, Retention: time.Hour}
+
+// lateBinders maps drivers to the settings with which a Store needs transactions.
+var lateBinders = map[string]string{"postgres": "", "pgx": "default_query_exec_mode=describe_exec"}
 
 // newTable creates a table for records. It returns a direct pool and the table's qualified name.
 func newTable(t *testing.T) (*sql.DB, string) {
@@ -49,7 +53,7 @@ func countRoundTrips(p *proxy, f func()) int32 {
 
 // Between each of the Store's statements and its arguments, another client uses the pooler.
 func TestStoreKeepsItsArgumentsBehindPooler(t *testing.T) {
-	for driver, setting := range map[string]string{"postgres": "", "pgx": "default_query_exec_mode=describe_exec"} {
+	for driver, setting := range lateBinders {
 		t.Run(driver, func(t *testing.T) {
 			direct, table := newTable(t)
 			dsn := pooler(t, "transaction").DSN("postgres")
@@ -239,23 +243,75 @@ func TestFrozenStoreWithLibPQBlocksNoRetry(t *testing.T) {
 	}
 }
 
-func TestStoreWithLibPQSkipsDeadConnections(t *testing.T) {
+// Drivers report a dead connection in several ways. Even after a terminated session, that depends on
+// whether the server's process has exited yet.
+func TestStoreSkipsDeadConnections(t *testing.T) {
+	const idle = 5
+	for driver, setting := range lateBinders {
+		for _, death := range []string{"terminated", "closed", "reset"} {
+			t.Run(driver+" "+death, func(t *testing.T) {
+				_, table := newTable(t)
+				dsn := server.DSN("postgres")
+				p := newProxy(t, dsn)
+				p.resets.Store(death == "reset")
+				if death != "terminated" {
+					dsn = p.dsn
+				}
+				db, s := openStore(t, table, driver, dsn+" application_name=restarted "+setting)
+				_, err := s.Claim(t.Context(), claimOfOrder)
+				must(t, err)
+				openIdleConns(t, db, idle)
+
+				if death == "terminated" {
+					until(t, patience(t), admin, "SELECT count(pg_terminate_backend(pid)) = 0 FROM pg_stat_activity WHERE application_name = 'restarted'")
+				}
+				var queries atomic.Int32
+				p.intercept(func(m message) bool {
+					isQuery := m.fromClient && m.kind == 'Q'
+					return !isQuery || queries.Add(1) > idle
+				})
+				_, err = s.Get(t.Context(), order)
+				wantErr(t, "Get", err, nil)
+				if open := db.Stats().OpenConnections; open >= idle {
+					t.Errorf("the pool still has %d connections, so Get met no dead one", open)
+				}
+			})
+		}
+	}
+}
+
+func TestStoreTriesOnlyOneNewConnection(t *testing.T) {
+	const idle = 5
 	_, table := newTable(t)
-	db, s := openStore(t, table, "postgres", server.DSN("postgres")+" application_name=restarted")
+	p := newProxy(t, server.DSN("postgres"))
+	p.resets.Store(true)
+	db, s := openStore(t, table, "postgres", p.dsn)
 	_, err := s.Claim(t.Context(), claimOfOrder)
 	must(t, err)
-	var conns []*sql.Conn
-	for range 5 {
+	openIdleConns(t, db, idle)
+	var begins atomic.Int32
+	p.intercept(func(m message) bool {
+		if m.fromClient && strings.HasPrefix(m.body, "BEGIN") {
+			begins.Add(1)
+			return false
+		}
+		return true
+	})
+	_, err = s.Get(patience(t), order)
+	wantErr(t, "Get", err, syscall.ECONNRESET)
+	if got := begins.Load(); got != idle+1 {
+		t.Errorf("Get tried %d connections, want %d", got, idle+1)
+	}
+}
+
+// openIdleConns leaves n idle connections in db.
+func openIdleConns(t *testing.T, db *sql.DB, n int) {
+	t.Helper()
+	for range n {
 		conn, err := db.Conn(t.Context())
 		must(t, err)
-		conns = append(conns, conn)
+		defer conn.Close()
 	}
-	for _, conn := range conns {
-		conn.Close()
-	}
-	until(t, patience(t), admin, "SELECT count(pg_terminate_backend(pid)) = 0 FROM pg_stat_activity WHERE application_name = 'restarted'")
-	_, err = s.Get(t.Context(), order)
-	wantErr(t, "Get", err, nil)
 }
 
 // The application shares the pool, so it must not inherit a transaction or its timeouts.

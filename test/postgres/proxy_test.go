@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -20,7 +21,8 @@ type message struct {
 
 // A proxy relays connections to servers in turn, and lets a test intercept each message.
 type proxy struct {
-	dsn string
+	dsn    string
+	resets atomic.Bool // whether dropping a client's message resets its connection instead of closing it
 
 	mu     sync.Mutex // guards filter
 	filter func(message) (deliver bool)
@@ -93,6 +95,9 @@ func (p *proxy) relay(to, from net.Conn, fromClient bool) {
 			return
 		}
 		if !p.allows(message{fromClient, header[0], string(body)}) {
+			if fromClient && p.resets.Load() {
+				from.(*net.TCPConn).SetLinger(0)
+			}
 			return
 		}
 		if _, err := to.Write(append(header, body...)); err != nil {
