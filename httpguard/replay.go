@@ -2,7 +2,10 @@ package httpguard
 
 import (
 	"bytes"
+	"io"
 	"net/http"
+	"strconv"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 )
@@ -61,4 +64,39 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, c guardCall,
 	if flushed {     // omit Content-Length, as the original response did
 		http.NewResponseController(w).Flush()
 	}
+}
+
+// decompressIfRefused decompresses the body of stored, to at most limit bytes, if r refuses its
+// encoding. If it reports false, stored must not be sent.
+func decompressIfRefused(stored *Response, r *http.Request, limit int64) bool {
+	coding := strings.ToLower(strings.Join(stored.Header["Content-Encoding"], ","))
+	if coding == "" || coding == "identity" || len(stored.Body) == 0 || acceptsEncoding(r, coding) {
+		return true
+	}
+	out, status := newDecompressor(coding, bytes.NewReader(stored.Body))
+	if status != decompressed { // without this Vary, the handler may send its encoding to every client
+		return !strings.Contains(strings.ToLower(strings.Join(stored.Header["Vary"], ",")), "accept-encoding")
+	}
+	plain, err := io.ReadAll(http.MaxBytesReader(nil, io.NopCloser(out), limit))
+	stored.Body = plain
+	stored.Header.Del("Content-Encoding")
+	stored.Header.Del("Etag") // it identifies the compressed bytes
+	return err == nil
+}
+
+// acceptsEncoding reports whether r accepts the lowercase coding; see RFC 9110, section 12.5.3.
+func acceptsEncoding(r *http.Request, coding string) bool {
+	lines := r.Header["Accept-Encoding"]
+	accepted := len(lines) == 0
+	for entry := range strings.SplitSeq(strings.ToLower(strings.Join(lines, ",")), ",") {
+		name, weight, _ := strings.Cut(entry, ";")
+		q, err := strconv.ParseFloat(strings.Trim(weight, " \tq="), 64)
+		switch strings.TrimPrefix(strings.TrimSpace(name), "x-") {
+		case strings.TrimPrefix(coding, "x-"):
+			return err != nil || q > 0
+		case "*":
+			accepted = err != nil || q > 0
+		}
+	}
+	return accepted
 }
