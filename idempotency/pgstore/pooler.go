@@ -85,6 +85,7 @@ func (s *Store) transact(ctx context.Context, f func(querier) error) error {
 func (s *Store) begin(ctx context.Context) (*sql.Conn, error) {
 	// Unlike sql.DB, sql.Conn does not try another connection. After a restart, all idle ones are
 	// dead. Drivers have no common error for that, but repeating a BEGIN is harmless after any.
+	start := time.Now()
 	for idle := s.db.Stats().Idle; ; idle-- {
 		conn, err := s.db.Conn(ctx)
 		if err != nil {
@@ -99,7 +100,9 @@ func (s *Store) begin(ctx context.Context) (*sql.Conn, error) {
 			return conn, nil
 		}
 		discard(conn)
-		if idle == 0 {
+		refused := sqlState(err) == "08P01"   // by PgBouncer, which would refuse the next one too
+		slow := time.Since(start) > timeout/2 // return the cause before the deadline hides it
+		if idle == 0 || refused || slow {
 			return nil, err
 		}
 	}

@@ -304,6 +304,46 @@ func TestStoreTriesOnlyOneNewConnection(t *testing.T) {
 	}
 }
 
+func TestStoreDoesNotRepeatPoolersRefusal(t *testing.T) {
+	const idle = 5
+	_, table := newTable(t)
+	db, s := openStore(t, table, "pgx", pooler(t, "statement").DSN("postgres")+" "+lateBinders["pgx"])
+	openIdleConns(t, db, idle)
+	_, err := s.Get(t.Context(), order)
+	wantErrText(t, err, "pool_mode=transaction")
+	if got := db.Stats().Idle; got != idle-1 {
+		t.Errorf("the pool has %d idle connections, want %d", got, idle-1)
+	}
+}
+
+// To lib/pq, a pooler that gives up waiting for a server looks like a dead connection.
+func TestStoreDoesNotRepeatSlowFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	const timeout = 4 * time.Second
+	_, table := newTable(t)
+	p := newProxy(t, server.DSN("postgres"))
+	db, s := openStore(t, table, "postgres", p.dsn)
+	_, err := s.Claim(t.Context(), claimOfOrder)
+	must(t, err)
+	openIdleConns(t, db, 5)
+	var begins atomic.Int32
+	p.intercept(func(m message) bool {
+		if m.fromClient && strings.HasPrefix(m.body, "BEGIN") && begins.Add(1) == 1 {
+			time.Sleep(timeout / 2)
+			return false
+		}
+		return true
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	_, err = s.Get(ctx, order)
+	if got := begins.Load(); got != 1 || err == nil {
+		t.Errorf("Get returned %v after %d tries, want the error of the first", err, got)
+	}
+}
+
 // openIdleConns leaves n idle connections in db.
 func openIdleConns(t *testing.T, db *sql.DB, n int) {
 	t.Helper()
