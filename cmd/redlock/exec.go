@@ -164,9 +164,11 @@ func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-ch
 }
 
 // cancelOnSignal returns a context that the first signal cancels, and a function that stops reading
-// signals and returns the one that arrived, or nil. The function may be called repeatedly.
+// signals and returns the one that arrived, or nil. The function may be called repeatedly. It does
+// not cancel the context, because package jobs would then not record the command's success.
 func cancelOnSignal(signals <-chan os.Signal) (context.Context, func() os.Signal) {
 	ctx, cancel := context.WithCancel(context.Background())
+	listening, stop := context.WithCancel(ctx)
 	var received os.Signal
 	done := make(chan struct{})
 	go func() {
@@ -174,11 +176,11 @@ func cancelOnSignal(signals <-chan os.Signal) (context.Context, func() os.Signal
 		select {
 		case received = <-signals:
 			cancel()
-		case <-ctx.Done():
+		case <-listening.Done():
 		}
 	}()
 	return ctx, func() os.Signal {
-		cancel()
+		stop()
 		<-done
 		return received
 	}

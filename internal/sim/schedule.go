@@ -81,6 +81,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	var run *jobRun
 	var finished time.Duration
 	var held context.Context
+	var interruption error
 	called := w.clockNow()
 	err := call(ctx, c.locker, jobKey, s.hold(), func(_ context.Context, lease *redlock.Lease) error {
 		h := c.registerLease(lease, jobKey, called, 0)
@@ -89,8 +90,8 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 			run = w.startRun(c.client, begun, called)
 		})
 		err := work()
-		held = lease.Context()
-		valid := held.Err() == nil
+		held, interruption = lease.Context(), context.Cause(ctx)
+		valid := held.Err() == nil && interruption == nil
 		w.locked(func() {
 			run.succeeded, finished = err == nil && valid && !c.gone, w.now
 			w.judge.leave(h)
@@ -106,6 +107,11 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	case c.gone:
 	case redlock.Ran(err) != (run != nil):
 		w.violates("wrong cause: %s got %v; the job ran: %t", c.name, err, run != nil)
+	case interruption != nil:
+		w.count("job interrupted")
+		if !errors.Is(err, interruption) {
+			w.violates("the job went missing: %s was interrupted, but got %v", c.name, err)
+		}
 	case run != nil && errors.Is(err, redlock.ErrLost):
 		run.succeeded = false // no call may skip the job because of this run
 	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):

@@ -8,7 +8,7 @@ import (
 
 func TestSwarmJobs(t *testing.T) {
 	if sum := runSeeds(t, drawJobs, seedCount(swarmSeeds)); sum.schedules >= 1000 {
-		sum.require(t, "job retried", "job skipped", "job failed", "job crashed", "notice given",
+		sum.require(t, "job retried", "job skipped", "job failed", "job interrupted", "job crashed", "notice given",
 			"crash", "pause", "cut", "wipe", "flush", "promote", "leap", "back", "quarantine clock_jump")
 	}
 }

@@ -67,7 +67,7 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 		if beginErr != nil {
 			return nil
 		}
-		err := j.fn(held, lease)
+		err := addInterruption(ctx, j.fn(held, lease))
 		if err == nil && checkLease(lease) == nil {
 			succeeded = j.recordSuccess(context.WithoutCancel(ctx), lease, persist)
 		}
@@ -80,6 +80,19 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 		return nil // even if the release has found the lease lost
 	}
 	return err
+}
+
+// addInterruption returns err, the result of a job, together with the cause of ctx if that is done.
+// A job that was told to stop may return nil although it has left work undone.
+func addInterruption(ctx context.Context, err error) error {
+	cause := context.Cause(ctx)
+	switch {
+	case cause == nil, errors.Is(err, cause):
+		return err
+	case err == nil:
+		return fmt.Errorf("jobs: interrupted: %w%.0w", cause, ctx.Err())
+	}
+	return fmt.Errorf("jobs: interrupted: %w; job returned: %w%.0w", cause, err, ctx.Err())
 }
 
 // checkLease returns an error if lease has been lost or its Locker closed.
