@@ -55,8 +55,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		page += read(t, name)
 	}
 	for name, file := range map[string]string{
-		"withLimit": "test/interop/hungjob_test.go",
-		"schedule":  "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
+		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
 		"sellHandler": "test/postgres/txrecipes_test.go", "doWhileMoving": "test/failover/migration_test.go",
 		"routes": "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",

@@ -61,7 +61,7 @@ func TestProductionGuideService(t *testing.T) {
 	}
 	program = strings.NewReplacer(
 		"Strict: true, ", "", `KeyPrefix: "lock:"`, `KeyPrefix: "lock:", BestEffort: bestEffort`,
-		"time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))", "100*time.Millisecond", "50 * time.Minute", "time.Millisecond",
+		"time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))", "100*time.Millisecond", "50*time.Minute", "time.Millisecond",
 		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
 	).Replace(program)
 	binary := buildProgram(t, program)

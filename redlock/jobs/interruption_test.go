@@ -3,6 +3,8 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,5 +56,43 @@ func TestRunBeyondDeadlineIsNoSuccess(t *testing.T) {
 		defer cancel()
 		wantInterruption(t, jobs.Ensure(ctx, h.Locker, "job", time.Hour, stopWith(nil)), context.DeadlineExceeded)
 		caller(jobs.Ensure).want(t, h, "ran")
+	})
+}
+
+func TestRunThatReachesLimitIsNoSuccess(t *testing.T) {
+	for _, result := range []error{nil, errors.New("failed")} {
+		forBoth(t, func(t *testing.T, call caller, record string) {
+			c, begun := newCluster(3), time.Now()
+			h := c.host(t, redlock.Config{})
+			err := call(t.Context(), h.Locker, "job", time.Hour, jobs.WithLimit(time.Minute, stopWith(result)))
+			wantInterruption(t, err, context.DeadlineExceeded, result)
+			if took := time.Since(begun); took != time.Minute || !strings.Contains(fmt.Sprint(err), "time limit of 1m0s") {
+				t.Errorf("got %v after %v, want the limit of a minute", err, took)
+			}
+			call.want(t, h, map[string]string{startKey: "skipped", successKey: "ran"}[record])
+		})
+	}
+}
+
+func TestLimitStartsWithEachRun(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := newCluster(3).host(t, redlock.Config{})
+		job := jobs.WithLimit(time.Minute, sleepFor(59*time.Second))
+		for range 2 {
+			time.Sleep(day)
+			if err := jobs.Ensure(t.Context(), h.Locker, "job", time.Hour, job); err != nil {
+				t.Error(err)
+			}
+			caller(jobs.Ensure).want(t, h, "skipped")
+		}
+	})
+}
+
+func TestWithLimitRejectsInvalidArguments(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := newCluster(1).host(t, redlock.Config{})
+		for _, job := range []work{jobs.WithLimit(0, succeed), jobs.WithLimit(-time.Second, succeed), jobs.WithLimit(time.Second, nil)} {
+			wantInterruption(t, jobs.Ensure(t.Context(), h.Locker, "job", day, job), redlock.ErrInvalid)
+		}
 	})
 }

@@ -2,7 +2,6 @@ package interop
 
 import (
 	"context"
-	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,32 +14,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// withLimit is the recipe in docs/jobs.md.
-func withLimit(limit time.Duration, job func(context.Context, *redlock.Lease) error) func(context.Context, *redlock.Lease) error {
-	return func(ctx context.Context, lease *redlock.Lease) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		timer := time.AfterFunc(limit, func() {
-			slog.Error("job timed out", "key", lease.Key()) // even if it never returns
-			cancel()
-		})
-		defer timer.Stop()
-		return job(ctx, lease)
-	}
-}
-
 func TestJobRecipesLimitAndReportHungJob(t *testing.T) {
 	const limit = 10 * time.Minute
 	const maxHold = limit + 2*time.Minute
 	type jobFunc = func(context.Context, *redlock.Lease) error
 	once := func(ctx context.Context, locker *redlock.Locker, job jobFunc) error {
-		return jobs.Once(ctx, locker.WithMaxWait(time.Minute), "report", 5*time.Minute, withLimit(limit, job))
+		return jobs.Once(ctx, locker.WithMaxWait(time.Minute), "report", 5*time.Minute, jobs.WithLimit(limit, job))
 	}
 	ensure := func(ctx context.Context, locker *redlock.Locker, job jobFunc) error {
-		return jobs.Ensure(ctx, locker, "backup", 24*time.Hour, withLimit(limit, job))
+		return jobs.Ensure(ctx, locker, "backup", 24*time.Hour, jobs.WithLimit(limit, job))
 	}
 	lead := func(ctx context.Context, locker *redlock.Locker, job jobFunc) error {
-		return schedule(ctx, locker, withLimit(limit, job))
+		return schedule(ctx, locker, jobs.WithLimit(limit, job))
 	}
 	for _, test := range []struct {
 		name           string
