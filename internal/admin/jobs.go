@@ -21,8 +21,7 @@ type foundJob struct {
 // A foundRecord is the latest start or success of a job.
 type foundRecord struct {
 	AgeMS float64 `json:"age_ms"` // time since the start or success
-	// HoldMS is how long further runs are skipped: the hold that was passed to jobs.Once, counted
-	// from the start, or the period that was passed to jobs.Ensure, counted from the success.
+	// HoldMS is the hold that was passed to jobs.Once, or the period that was passed to jobs.Ensure.
 	HoldMS float64 `json:"hold_ms"`
 	Name   string  `json:"name,omitempty"` // Config.Name (usually the host) of the client that ran the job
 	Votes  int     `json:"votes"`          // number of nodes that store this record

@@ -7,7 +7,8 @@
 //
 // HOLD and LIFE are in milliseconds, and FINAL is 0 or 1. AFTER and NAME may be empty, and
 // NAME may contain spaces. LIFE minus the key's remaining TTL is the record's age, so that
-// no wall clocks are compared. [Record] describes the other fields.
+// no wall clocks are compared. In a success, AFTER holds the run's duration instead, as in
+// "7200000ms", which earlier formats take for an ID. [Record] describes the other fields.
 package jobrecord
 
 import (
@@ -32,7 +33,10 @@ type Record struct {
 	Age  time.Duration
 	Name string // the writer's Config.Name
 
-	// After is the ID of the record whose hold the writer found to have ended, if any.
+	// Took is the time from a run's start to the record of its success. It is zero in a start,
+	// and before stored format 9.
+	Took time.Duration
+	// After is the ID of the record whose hold the writer of a start found to have ended, if any.
 	After string
 	// Final marks a copy with which another client has replaced a record other than After. It
 	// stands for that record too, so its writer can no longer disregard it.
@@ -52,6 +56,11 @@ func (r Record) WasHeld(ago time.Duration) bool { return r.Exists() && r.Age-ago
 // IsWithin reports whether r is younger than d.
 func (r Record) IsWithin(d time.Duration) bool { return r.Exists() && r.Age < d }
 
+// IsRecentFor reports whether the run whose success r records began less than nine tenths of period
+// ago. The other tenth keeps a call that comes a little early, as on a day of 23 hours, from
+// leaving a period without a run.
+func (r Record) IsRecentFor(period time.Duration) bool { return r.IsWithin(period/10*9 - r.Took) }
+
 const header = "quorumlock:job1"
 
 // Format returns the value of a key that stores r with the given TTL.
@@ -60,12 +69,16 @@ func (r Record) Format(ttl time.Duration) string {
 	if r.Final {
 		final = 1
 	}
+	after := r.After
+	if r.Took > 0 {
+		after = fmt.Sprintf("%dms", r.Took.Milliseconds())
+	}
 	hold := r.Hold + time.Millisecond - 1 // round up
-	return fmt.Sprintf("%s %d %s %s %d %d %d %s", header, r.Seq, r.ID, r.After, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
+	return fmt.Sprintf("%s %d %s %s %d %d %d %s", header, r.Seq, r.ID, after, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
 }
 
 // The lengths of the numbers rule out overflows.
-var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (\w{0,64}) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
+var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (?:(\d{1,12})ms|(\w{0,64})) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
 
 // Parse decodes the value of a key whose remaining TTL is ttl. It reports false if the
 // value is not a record.
@@ -75,7 +88,8 @@ func Parse(value string, ttl time.Duration) (Record, bool) {
 		return Record{}, false
 	}
 	seq, _ := strconv.ParseInt(m[1], 10, 64)
-	hold, _ := time.ParseDuration(m[4] + "ms")
-	life, _ := time.ParseDuration(m[5] + "ms")
-	return Record{Seq: seq, ID: m[2], After: m[3], Hold: hold, Age: max(0, life-ttl), Final: m[6] == "1", Name: m[7]}, true
+	took, _ := time.ParseDuration(m[3] + "ms") // zero if absent
+	hold, _ := time.ParseDuration(m[5] + "ms")
+	life, _ := time.ParseDuration(m[6] + "ms")
+	return Record{Seq: seq, ID: m[2], Took: took, After: m[4], Hold: hold, Age: max(0, life-ttl), Final: m[7] == "1", Name: m[8]}, true
 }

@@ -30,7 +30,8 @@ func outlastsRun(name string) bool { return strings.HasPrefix(name, prefix+jobKe
 type jobRun struct {
 	client    *client
 	succeeded bool
-	until     time.Duration // the earliest end of its hold or period; zero if it is not enforced
+	until     time.Duration // the earliest time at which the job is due again; zero if it is not enforced
+	ended     time.Duration // when it ended, if calls that waited for it must skip the job; or else zero
 }
 
 var errJobFailed = errors.New("the job failed")
@@ -79,7 +80,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 		call = jobs.Ensure
 	}
 	var run *jobRun
-	var finished time.Duration
+	var started, finished time.Duration
 	var held context.Context
 	var interruption error
 	called := w.clockNow()
@@ -87,7 +88,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 		h := c.registerLease(lease, jobKey, called, 0)
 		w.locked(func() {
 			w.judge.enter(h)
-			run = w.startRun(c.client, begun, called)
+			run, started = w.startRun(c.client, begun, called), w.now
 		})
 		err := work()
 		held, interruption = lease.Context(), context.Cause(ctx)
@@ -115,7 +116,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	case run != nil && errors.Is(err, redlock.ErrLost):
 		run.succeeded = false // no call may skip the job because of this run
 	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
-		run.until = w.earliestHoldEnd(finished)
+		run.until, run.ended = earliestEnd(started, s.ensure*9/10), finished
 	case errors.Is(err, jobs.ErrSkipped):
 		w.count("job skipped")
 		if s.ensure > 0 && !slices.ContainsFunc(w.runs, func(r *jobRun) bool { return r.succeeded }) {
@@ -135,21 +136,22 @@ func (w *world) startRun(c *client, begun, called time.Duration) *jobRun {
 	if w.plan.schedule.ensure > 0 {
 		begun = w.now
 	} else if !slices.ContainsFunc(w.plan.Faults, Fault.damagesRecords) || w.isRecorded(keyname.JobStart, called) {
-		run.until = w.earliestHoldEnd(called)
+		run.until = earliestEnd(called, w.plan.schedule.once)
 	}
 	for _, earlier := range w.runs {
 		if begun < earlier.until {
 			w.violates("%s repeated the job of %s, %v too early", c.name, earlier.client.name, earlier.until-begun)
+		}
+		if w.now < earliestEnd(earlier.ended, w.now-called) && called < earlier.ended && !c.wasHalted() {
+			w.violates("%s repeated the job of %s, for which it had waited", c.name, earlier.client.name)
 		}
 	}
 	w.runs = append(w.runs, run)
 	return run
 }
 
-// earliestHoldEnd allows for fast clocks and rounding in a hold that starts after the given time.
-func (w *world) earliestHoldEnd(after time.Duration) time.Duration {
-	return after + w.plan.schedule.hold()*99/100 - 2*time.Millisecond
-}
+// earliestEnd returns start+d, less an allowance for fast clocks and rounding.
+func earliestEnd(start, d time.Duration) time.Duration { return start + d*99/100 - 2*time.Millisecond }
 
 // damagesRecords reports whether f can make its node lose a record or misstate its age.
 func (f Fault) damagesRecords() bool {
@@ -171,7 +173,7 @@ func (w *world) isRecorded(suffix string, since time.Duration) bool {
 }
 
 // checkSchedule checks, on healthy nodes, that each of two ticks succeeds exactly once. With
-// Ensure, the first run of a tick may fail or crash.
+// Ensure, the first run of a tick may fail or crash, and the second tick comes as soon as it is due.
 func (w *world) checkSchedule(d *dice) {
 	p := &w.plan
 	w.awaitRecovery()
@@ -180,19 +182,23 @@ func (w *world) checkSchedule(d *dice) {
 			w.pass(f.Size)
 		}
 	}
+	pause := max(p.schedule.hold(), p.TTL) * 11 / 10
 	for range 2 {
-		w.pass(max(p.schedule.hold(), p.TTL) * 11 / 10)
+		w.pass(pause)
+		var started time.Duration // of the successful run
 		hosts, mishap, successes := len(w.liveWorkers(1)), "", 0
 		if p.schedule.ensure > 0 && hosts > 1 {
 			mishap = pick(d, "", "job failed", "job crashed")
 		}
 		w.all(func(c *worker) {
 			c.callJob(time.Minute, func() error {
-				c.sleep(time.Millisecond)
+				began := w.clockNow()
+				c.sleep(max(time.Millisecond, p.schedule.ensure/5))
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				if mishap == "" {
 					successes++
+					started = began
 					return nil
 				}
 				w.count(mishap)
@@ -207,6 +213,9 @@ func (w *world) checkSchedule(d *dice) {
 			w.violates("clients repeated the job on healthy nodes")
 		} else if successes == 0 && hosts > 0 {
 			w.violates("the job went missing on healthy nodes")
+		}
+		if p.schedule.ensure > 0 { // allow for slow clocks, and for the record's way to the nodes
+			pause = max(0, started+p.schedule.ensure*92/100-w.now) + 4*p.Far + 5*time.Millisecond
 		}
 	}
 }

@@ -38,7 +38,7 @@ func ExampleOnce() {
 }
 
 // Every host calls Ensure at startup and then every ten minutes. A backup that fails is
-// repeated. After a success, calls skip the backup for a day.
+// repeated. After a success, calls skip the backup until nine tenths of the day have passed.
 func ExampleEnsure() {
 	ctx := context.Background()
 	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New

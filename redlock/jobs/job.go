@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobcall"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -67,9 +68,10 @@ func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFu
 		if beginErr != nil {
 			return nil
 		}
+		began := j.access.Now()
 		err := addInterruption(ctx, j.fn(held, lease))
 		if err == nil && checkLease(lease) == nil {
-			succeeded = j.recordSuccess(context.WithoutCancel(ctx), lease, persist)
+			succeeded = j.recordSuccess(context.WithoutCancel(ctx), lease, began, persist)
 		}
 		return err
 	})
@@ -103,13 +105,13 @@ func checkLease(lease *redlock.Lease) error {
 	return nil
 }
 
-// recordSuccess writes the record of a success, unless the lock turns out to have been freed.
-// If persist is set, it retries for as long as lease is now valid. A failure goes only to the
-// trace: an error would make the caller repeat the work.
+// recordSuccess writes the record of a success whose run started at began, unless the lock turns
+// out to have been freed. If persist is set, it retries for as long as lease is now valid. A
+// failure goes only to the trace: an error would make the caller repeat the work.
 //
 // It reports whether the run counts as a success even if the release then finds the lease lost. The
 // run counts once a node may have the record, because one copy makes other calls skip the job.
-func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) (succeeded bool) {
+func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, began clock.Instant, persist bool) (succeeded bool) {
 	start := j.access.Now()
 	limit := lease.Remaining()
 	mayBeRecorded := false
@@ -121,7 +123,9 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist b
 				return false
 			}
 			mayBeRecorded = true // even a failed write can reach a node
-			err = reading.Replace(ctx, j.newRecord())
+			success := j.newRecord()
+			success.Took = j.access.Now().Lower(began)
+			err = reading.Replace(ctx, success)
 		}
 		if err == nil || !persist || j.access.Now().Upper(start) >= limit {
 			break

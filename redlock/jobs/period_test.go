@@ -1,0 +1,108 @@
+package jobs_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+)
+
+// ensureOnNewHost calls Ensure for a day with a Locker of its own, as a cron job does. The long TTL
+// saves renewals.
+func (c cluster) ensureOnNewHost(t *testing.T, job work) error {
+	h := c.host(t, redlock.Config{TTL: time.Hour, MaxTTL: time.Hour, BestEffort: true})
+	defer h.Close(t.Context())
+	return jobs.Ensure(t.Context(), h.Locker, "job", day, job)
+}
+
+func TestEnsureSucceedsOnEveryDay(t *testing.T) {
+	for name, interval := range map[string]time.Duration{"every ten minutes": 10 * time.Minute, "daily": day} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newCluster(1)
+				var ends []time.Time // of the successful runs
+				backup := func(context.Context, *redlock.Lease) error {
+					time.Sleep(2 * time.Hour)
+					ends = append(ends, time.Now())
+					return nil
+				}
+				midnights := []time.Time{time.Now()}
+				for n := range 16 {
+					length := day + map[int]time.Duration{5: -time.Hour, 11: time.Hour}[n] // daylight saving time
+					midnights = append(midnights, midnights[n].Add(length))
+					for call := midnights[n]; call.Before(midnights[n+1]); call = call.Add(interval) {
+						if wait := time.Until(call); wait >= 0 { // or else the job was running
+							time.Sleep(wait)
+							c.ensureOnNewHost(t, backup)
+						}
+						if interval == day {
+							break
+						}
+					}
+				}
+				for n, begin := range midnights[:16] {
+					isThatDay := func(end time.Time) bool { return !end.Before(begin) && end.Before(midnights[n+1]) }
+					if !slices.ContainsFunc(ends, isThatDay) {
+						t.Errorf("the job went missing on day %d", n)
+					}
+				}
+				if len(ends) > 18 {
+					t.Errorf("%d runs in 16 days, want at most a ninth more", len(ends))
+				}
+			})
+		})
+	}
+}
+
+func TestEnsureCountsFromStartOfLastSuccess(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, due := newCluster(3), time.Now().Add(day/10*9)
+		wantResult(t, c.ensureOnNewHost(t, sleepFor(5*time.Hour)), "ran")
+		failed := errors.New("failed")
+		fail := func(context.Context, *redlock.Lease) error { return failed }
+		if err := jobs.Ensure(t.Context(), c.host(t, redlock.Config{MaxTTL: time.Hour, BestEffort: true}).Locker, "job", time.Hour, fail); err != failed {
+			t.Errorf("Ensure with a period below the run's duration = %v, want the job's error", err)
+		}
+		time.Sleep(time.Until(due) - time.Second)
+		wantResult(t, c.ensureOnNewHost(t, succeed), "skipped")
+		time.Sleep(2 * time.Second)
+		wantResult(t, c.ensureOnNewHost(t, fail), "ran")
+		wantResult(t, c.ensureOnNewHost(t, succeed), "ran")
+	})
+}
+
+func TestEnsureWaitersSkipRunThatOutlastsPeriod(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newCluster(3)
+		var waiters sync.WaitGroup
+		for _, delay := range []time.Duration{time.Second, 30 * time.Second, time.Minute - 2*time.Millisecond} {
+			h := c.host(t, redlock.Config{})
+			waiters.Go(func() {
+				time.Sleep(delay)
+				wantResult(t, jobs.Ensure(t.Context(), h.Locker, "job", time.Second, succeed), "skipped")
+			})
+		}
+		h := c.host(t, redlock.Config{})
+		wantResult(t, jobs.Ensure(t.Context(), h.Locker, "job", time.Second, sleepFor(time.Minute)), "ran")
+		waiters.Wait()
+		time.Sleep(time.Millisecond)
+		wantResult(t, jobs.Ensure(t.Context(), h.Locker, "job", time.Second, succeed), "ran")
+	})
+}
+
+func TestEnsureCountsFromEndOfSuccessWithoutDuration(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newCluster(1)
+		c[0].Put(successKey, "quorumlock:job1 1 ID  86400000 90000000 0 ", 25*time.Hour)
+		time.Sleep(day/10*9 - time.Second)
+		wantResult(t, c.ensureOnNewHost(t, succeed), "skipped")
+		time.Sleep(2 * time.Second)
+		wantResult(t, c.ensureOnNewHost(t, succeed), "ran")
+	})
+}
