@@ -76,7 +76,9 @@ func TestEnsureUsesCallersPeriodAndKeepsHolds(t *testing.T) {
 		for range 3 {
 			wantResult(t, jobs.Ensure(t.Context(), l, "job", time.Minute, succeed), "skipped")
 			time.Sleep(61 * time.Second)
-			wantOutcome(t, l, "skipped")
+			if err := jobs.Once(t.Context(), l, "job", hold, succeed); !errors.Is(err, redlock.ErrInvalid) {
+				t.Errorf("Once = %v: it has repeated the job, or skipped it silently", err)
+			}
 			wantResult(t, jobs.Ensure(t.Context(), l, "job", time.Minute, succeed), "ran")
 		}
 	})

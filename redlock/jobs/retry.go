@@ -61,10 +61,10 @@ func (j *job) tryThroughOutages(ctx context.Context, try tryFunc, pause func(n i
 }
 
 // isConclusive reports whether err, the result of a try, rules out a retry: the job has run,
-// successfully or not; it is left to another call (every ErrSkipped comes with ErrHeld); or no
-// retry could tell whether the tick has run.
+// successfully or not; it is left to another call (every ErrSkipped comes with ErrHeld); no
+// retry could tell whether the tick has run; or a longer hold blocks the call.
 func isConclusive(err error) bool {
-	return redlock.Ran(err) || errors.Is(err, redlock.ErrHeld) || errors.Is(err, jobcall.ErrUnknown)
+	return redlock.Ran(err) || errors.Is(err, redlock.ErrHeld) || errors.Is(err, jobcall.ErrUnknown) || errors.Is(err, errLongerHold)
 }
 
 // chooseFailure returns the error that describes an outage better: latest, from the try that

@@ -286,7 +286,7 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 		locker := dial(t, urls, scene.LockConfig("current"))
 		ran := errors.New("the job ran") // a success would replace the stored one
 		job := func(context.Context, *redlock.Lease) error { return ran }
-		once := func() error { return jobs.Once(t.Context(), locker, scene.Daily, time.Second, job) }
+		once := func(hold time.Duration) error { return jobs.Once(t.Context(), locker, scene.Daily, hold, job) }
 		ensure := func(period time.Duration) error { return jobs.Ensure(guarded(t), locker, scene.Daily, period, job) }
 		age := func(record string, by time.Duration) {
 			for _, url := range urls {
@@ -299,13 +299,16 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 		expireKeys(t, urls, scene.Daily+":hold")
 		age("start", 23*time.Hour)
 		age("success", 11*time.Hour)
-		for name, err := range map[string]error{"Once": once(), "Ensure": ensure(12 * time.Hour)} {
+		for name, err := range map[string]error{"Once": once(scene.Day), "Ensure": ensure(13 * time.Hour)} {
 			if !errors.Is(err, jobs.ErrSkipped) || !strings.Contains(err.Error(), scene.Holder) {
 				t.Fatalf("%s = %v, want a skip that names %q", name, err, scene.Holder)
 			}
 		}
+		if err := once(time.Second); !errors.Is(err, redlock.ErrInvalid) {
+			t.Errorf("Once with a shorter hold than the stored one = %v, want %v", err, redlock.ErrInvalid)
+		}
 		age("start", 90*time.Minute)
-		if err := once(); !errors.Is(err, ran) {
+		if err := once(time.Second); !errors.Is(err, ran) {
 			t.Errorf("Once after the stored hold = %v, want the job's error", err)
 		}
 		if err := ensure(10 * time.Hour); !errors.Is(err, ran) {
