@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
@@ -38,8 +39,11 @@ func (r *recordReading) Copies() (jobrecord.Copies, clock.Instant) {
 }
 
 // Repair writes the latest copy of the record to the nodes that had none or an older one.
-func (r *recordReading) Repair(ctx context.Context) {
-	repairs := r.snapshot.Copies.Repairs()
+func (r *recordReading) Repair(ctx context.Context) { r.Keep(ctx, 0) }
+
+// Keep is like Repair, but also prolongs the copies that would expire within half of d.
+func (r *recordReading) Keep(ctx context.Context, d time.Duration) {
+	repairs := r.snapshot.Repairs(d)
 	if l := r.locker; slices.ContainsFunc(repairs, jobrecord.Record.Exists) && l.beginCall() {
 		defer l.endCall()
 		r.store.Write(callerContext(ctx), r.snapshot, repairs)

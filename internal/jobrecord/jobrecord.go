@@ -41,13 +41,17 @@ type Record struct {
 	// Final marks a copy with which another client has replaced a record other than After. It
 	// stands for that record too, so its writer can no longer disregard it.
 	Final bool
+
+	MinTTL time.Duration // the least result of TTL; it is not stored
 }
 
 // Exists reports whether r is not the zero Record.
 func (r Record) Exists() bool { return r.ID != "" }
 
 // TTL returns how much longer the nodes should keep r, in whole milliseconds.
-func (r Record) TTL() time.Duration { return (r.Hold + Retention - r.Age).Truncate(time.Millisecond) }
+func (r Record) TTL() time.Duration {
+	return max(r.MinTTL, r.Hold+Retention-r.Age).Truncate(time.Millisecond)
+}
 
 // WasHeld reports whether r's hold had not ended the given time ago. That includes a hold
 // that began later.

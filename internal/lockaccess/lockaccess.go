@@ -92,6 +92,8 @@ type Reading interface {
 	Copies() (jobrecord.Copies, clock.Instant)
 	// Repair tries to restore the latest record on the nodes that lack it.
 	Repair(ctx context.Context)
+	// Keep is like Repair, but also gives the TTL d to each copy that has less than half of that.
+	Keep(ctx context.Context, d time.Duration)
 	// Replace writes next, for which it chooses Seq and Name. It fails unless a majority that is
 	// not quarantined confirms it, but any node may have the record even then.
 	Replace(ctx context.Context, next jobrecord.Record) error

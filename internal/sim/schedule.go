@@ -50,6 +50,9 @@ func (c *worker) runSchedule(d *dice) {
 			c.sleep(d.about(time.Microsecond, 2*p.beat()))
 			return pick(d, nil, nil, errJobFailed)
 		})
+		if d.chance(0.1) { // it rewrites the records, perhaps while a late host does
+			jobs.Status(context.Background(), c.locker, jobKey)
+		}
 	}
 }
 

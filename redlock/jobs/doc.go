@@ -8,8 +8,8 @@
 // skips the job. The claim is a second lock, which picks the host that runs a tick.
 //
 // Once and Ensure record a job's last start and success on the nodes, until an hour after the hold
-// or period. The records survive the loss of a minority of the nodes. If all copies are lost, as
-// they can be when a single replicated node fails over, the job may run again.
+// or period; [Status] reads the records. They survive the loss of a minority of the nodes. If all
+// copies are lost, as they can be when a single replicated node fails over, the job may run again.
 //
 // Nothing here guarantees exactly one run. A host can crash partway through a job, a paused host can
 // continue after it has lost the lock, and a new leader does not know what the previous one has
