@@ -72,8 +72,8 @@ func parseExec(args []string) (s execSettings, err error) {
 	if i := slices.Index(args, "--"); i >= 0 {
 		args, s.command = args[:i], args[i+1:]
 	}
-	var hasKey bool
-	s.key, hasKey, s.warnings, err = cli.ParseFlagsAndKey(fs, args)
+	key, hasKey, parsed, err := cli.ParseFlagsAndKey(fs, args)
+	s.key, s.warnings = key, parsed.Warnings
 	switch {
 	case errors.Is(err, cli.ErrDetachedBool) && len(s.command) == 0: // the "value" may be the key
 		return s, errExecSyntax
