@@ -62,26 +62,29 @@ func (p Prefix) source() string {
 	return "flag -prefix"
 }
 
-// Warn prints a warning to c.Stderr if p has characters that a user cannot see, or is
-// quoted. Commands still use such a prefix unchanged: other clients may have the same one,
-// and trimming it would give their locks a second holder.
+// Warn prints a warning to c.Stderr if p has a [Prefix.Fault]. No command corrects such a prefix:
+// other clients may have the same one, and trimming it would give their locks a second holder.
 func (p Prefix) Warn(c Console) {
-	var fault string
+	if fault := p.Fault(); fault != "" {
+		c.warn(fmt.Sprintf("%v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix", p, fault))
+	}
+}
+
+// Fault describes the characters of p that are probably unintended, or returns "" if it has none.
+func (p Prefix) Fault() string {
 	switch {
 	case strings.HasSuffix(p.Text, "\r"):
-		fault = "ends with a carriage return, as from a file with CRLF line endings"
+		return "ends with a carriage return, as from a file with CRLF line endings"
 	case strings.TrimSpace(p.Text) != p.Text:
-		fault = "starts or ends with white space"
+		return "starts or ends with white space"
 	case !utf8.ValidString(p.Text):
-		fault = "is not valid UTF-8"
+		return "is not valid UTF-8"
 	case strings.ContainsFunc(p.Text, isInvisible):
-		fault = "contains a control or invisible character"
+		return "contains a control or invisible character"
 	case quoted.MatchString(p.Text):
-		fault = "includes its quotation marks, as from docker run --env-file"
-	default:
-		return
+		return "includes its quotation marks, as from docker run --env-file"
 	}
-	c.warn(fmt.Sprintf("%v %s; it is used unchanged, so locks are shared only with clients that have exactly this prefix", p, fault))
+	return ""
 }
 
 // quoted matches text in quotation marks, and any comment that follows it in a file of variables.
