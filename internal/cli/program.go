@@ -60,8 +60,13 @@ func (p Program) Run(args []string, c Console) int {
 	if stray, ok := errors.AsType[ArgError](err); ok && slices.Contains(names, stray.Arg) {
 		err = fmt.Errorf("command %q must come before the flags: %s %[1]s [flags]", stray.Arg, c.Program)
 	}
-	if help, ok := errors.AsType[helpWordError](err); ok && p.Help(help.argAfterH) != "" {
+	dashes := slices.Index(all, "--")
+	hasCommand := dashes >= 0 && dashes < len(all)-1
+	if help, ok := errors.AsType[helpWordError](err); ok && p.Help(help.argAfterH) != "" && !hasCommand {
 		err = flag.ErrHelp
+	}
+	if errors.Is(err, flag.ErrHelp) && hasCommand { // status 0 would mean that the command has succeeded
+		err = errors.New("flags -h and -help only print the help: remove the flag, or the arguments after --")
 	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
