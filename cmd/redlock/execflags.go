@@ -79,6 +79,9 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, errExecSyntax
 	case err != nil:
 		return s, err
+	case parsed.BeforeKey == "nodes" && cli.ResemblesNode(s.key, *nodes): // not printed: it may contain a password
+		return s, errors.New("the argument after -nodes looks like another node: separate the nodes with commas and no spaces, " +
+			"as in -nodes A,B KEY; if it is the KEY, write it before -nodes")
 	case !hasKey || len(s.command) == 0:
 		return s, errExecSyntax
 	case s.key == "":

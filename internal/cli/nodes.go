@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"os"
 	"slices"
@@ -187,6 +189,30 @@ func ParseRemoteNodes(values []string) (NodeSet, error) {
 		seen[node] = i
 	}
 	return set, nil
+}
+
+// ResemblesNode reports whether key looks like one more node for the values of -nodes. Keys such as
+// stock:42 are valid addresses too, so a host name counts only with a node's host, port or next port.
+func ResemblesNode(key string, values []string) bool {
+	isURL := strings.Contains(key, ":/")
+	urls, err := redisaddr.URLs(key)
+	if err != nil {
+		return isURL && !errors.Is(err, redisaddr.ErrScheme) // a node's URL with a mistake
+	}
+	host, port := splitHostPort(urls[0])
+	set, _ := ParseRemoteNodes(values) // invalid values have no node to resemble
+	hasSimilar := slices.ContainsFunc(set.URLs, func(nodeURL string) bool {
+		nodeHost, nodePort := splitHostPort(nodeURL)
+		return host == nodeHost || port == nodePort || port == nodePort+1
+	})
+	return isURL || net.ParseIP(host) != nil || hasSimilar
+}
+
+// splitHostPort returns the host and port of a URL that package redisaddr has validated.
+func splitHostPort(nodeURL string) (host string, port int) {
+	u, _ := url.Parse(nodeURL)
+	port, _ = strconv.Atoi(cmp.Or(u.Port(), "6379"))
+	return u.Hostname(), port
 }
 
 // RejectGroups returns an error if s has a Sentinel group or a Cluster. why completes
