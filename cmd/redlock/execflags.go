@@ -89,6 +89,13 @@ func parseExec(args []string) (s execSettings, err error) {
 	}
 
 	s.prefix = cli.ParsedPrefix(fs)
+	const prefixAdvice = "correcting the prefix renames the keys, so stop all clients first; to keep it, write -prefix=TEXT"
+	if parsed.TookFlag["prefix"] {
+		return s, errors.New("flag -prefix is followed by a flag instead of its value; " + prefixAdvice)
+	}
+	if fault := s.prefix.Fault(); fault != "" && !parsed.Attached["prefix"] {
+		return s, fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
+	}
 	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
 	if cfg.TTL > cfg.MaxTTL { // raising -max-ttl can quarantine the nodes for that long
 		return s, fmt.Errorf("the lock is renewed while the command runs, so -ttl need not cover the run; "+

@@ -4,8 +4,10 @@ package main
 
 import (
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
 
 func TestExecReadsPrefixFromEnvironment(t *testing.T) {
@@ -22,15 +24,52 @@ func TestExecReadsPrefixFromEnvironment(t *testing.T) {
 	h.check(run+"f -- "+run+"f -prefix '' -- true", 0, "")
 }
 
-func TestExecWarnsOfPrefixOnStandardError(t *testing.T) {
-	h := newHost(t, "lock:\r", "lock: ", "-strict")
-	h.write("env", "export REDLOCK_PREFIX=lock:\r\n")
-	h.check(". ./env; redlock exec k -- echo ran >out", 0, `redlock: warning: prefix "lock:\r" from REDLOCK_PREFIX ends with a carriage return`)
+func TestExecRefusesDamagedPrefix(t *testing.T) {
+	h := newHost(t)
+	const advice = "; correcting the prefix renames the keys, so stop all clients first; to keep it, write -prefix=TEXT"
+	for prefix, fault := range map[string]string{
+		"lock:\r":     "ends with a carriage return, as from a file with CRLF line endings",
+		`"lock:"`:     "includes its quotation marks, as from docker run --env-file",
+		"'lock:'":     "includes its quotation marks, as from docker run --env-file",
+		"lock: ":      "starts or ends with white space",
+		"app\r:lock:": "contains a control or invisible character",
+		"\ufefflock:": "contains a control or invisible character",
+	} {
+		h.write("prefix", prefix)
+		const run = "redlock exec -E 0 -wait 0 k "
+		h.check(`REDLOCK_PREFIX="$(cat prefix)" `+run+"-- true", cli.ExitUsage, "from REDLOCK_PREFIX "+fault+advice)
+		h.check(run+`-prefix "$(cat prefix)" -- true`, cli.ExitUsage, "from -prefix "+fault+advice)
+		h.check(run+`-prefix=p: -prefix "$(cat prefix)" -- true`, cli.ExitUsage, "from -prefix "+fault+advice)
+	}
+	for _, args := range []string{"-prefix $UNSET -v k", "k --prefix $UNSET --strict", "-prefix $UNSET -ttl 5s"} {
+		h.check("redlock exec -wait 0 "+args+" -- true", cli.ExitUsage, "followed by a flag instead of its value"+advice)
+	}
+}
+
+func TestExecUsesAttachedPrefixUnchanged(t *testing.T) {
+	h := newHost(t, "lock:\r", `"lock:"`, "lock: ", "-v")
+	h.env = append(h.env, cli.PrefixEnv+"=overridden:\r")
+	const list = " k -- redlock locks -prefix '' -json -"
+	h.check("redlock exec -prefix='lock:\r'"+list, 0, `"key": "lock:\rk"`)
+	h.check(`redlock exec --prefix='"lock:"'`+list, 0, `"key": "\"lock:\"k"`)
+	h.check("redlock exec -prefix='lock: '"+list, 0, `"key": "lock: k"`)
+	h.check("redlock exec -prefix=-v"+list, 0, `"key": "-vk"`)
+
+	h.check("redlock exec -prefix='lock:\r' job -- echo ran >out", 0, `redlock: warning: prefix "lock:\r" from -prefix ends with a carriage return`)
 	if got := h.read("out"); got != "ran\n" {
 		t.Errorf("got the output %q, want only the command's", got)
 	}
-	h.check("redlock exec -prefix 'lock: ' k -- redlock locks", 0, "\n'lock: k' ")
-	h.check("redlock exec -prefix $P -strict k -- redlock locks", 0, "-strictk") // the value is kept
+}
+
+func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
+	h := newHost(t, "lock:\r")
+	h.env = append(h.env, cli.PrefixEnv+"=lock:\r")
+	for i := range h.servers {
+		clitest.SetKey(t, h.client(i), "lock:\rk", "0b6a2b5e-58a1-4a0c-9d0c-6f3b3b1a2c4d", time.Hour)
+	}
+	h.check("redlock locks -json -", 0, `"key": "lock:\rk"`)
+	h.check("redlock doctor -json - | cat", 0, `"prefix": "lock:\r"`) // the status depends on the nodes' latency
+	h.check("redlock free -yes k", 0, "freed on 3 of 3")
 }
 
 func TestExecWarnsOfCarriageReturnAndKeepsKey(t *testing.T) {
