@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -31,10 +30,6 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	s.prefix.Warn(c)
-	if strings.HasSuffix(s.key, "\r") { // not trimmed, because other clients may hold this key
-		s.report(c.Stderr, true, "warning: key %q ends with a carriage return, as from a file with CRLF line endings; "+
-			"it is used unchanged, so the lock is shared only with clients that have exactly this key", s.key)
-	}
 	status, err := s.run(c.Stderr)
 	if errors.Is(err, redlock.ErrInvalid) {
 		return 0, errors.New(message(err))

@@ -87,3 +87,10 @@ func TestExecKeepsKeysNextToNodes(t *testing.T) {
 		h.check("redlock exec "+key+` -nodes "$REDLOCK_NODES"`+show, 0, key+"\n")
 	}
 }
+
+func TestExecRefusesKeyWithCarriageReturn(t *testing.T) {
+	h := newHost(t)
+	h.write("env", "JOB=backup\r\n")
+	h.check(". ./env; redlock exec $JOB -- true", cli.ExitUsage, `key "backup\r" contains a carriage return`)
+	h.check(". ./env; redlock exec -E 0 $JOB:daily -- true", cli.ExitUsage, `key "backup\r:daily" contains a carriage return`)
+}

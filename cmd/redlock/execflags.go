@@ -86,6 +86,8 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, errExecSyntax
 	case s.key == "":
 		return s, errors.New("KEY is empty")
+	case strings.Contains(s.key, "\r"):
+		return s, fmt.Errorf("key %q contains a carriage return, as from a file with CRLF line endings; stop all its clients, then correct it", s.key)
 	}
 
 	s.prefix = cli.ParsedPrefix(fs)

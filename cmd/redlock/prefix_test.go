@@ -71,11 +71,3 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 	h.check("redlock doctor -json - | cat", 0, `"prefix": "lock:\r"`) // the status depends on the nodes' latency
 	h.check("redlock free -yes k", 0, "freed on 3 of 3")
 }
-
-func TestExecWarnsOfCarriageReturnAndKeepsKey(t *testing.T) {
-	h := newHost(t)
-	h.check("redlock exec 'k\r' -- printenv REDLOCK_KEY >out", 0, `redlock: warning: key "k\r" ends with a carriage return`)
-	if got := h.read("out"); got != "k\r\n" {
-		t.Errorf("got the output %q, want only the unchanged key", got)
-	}
-}
