@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -30,6 +31,10 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	s.prefix.Warn(c)
+	if s.prefix.Text != "" && strings.HasPrefix(s.key, s.prefix.Text) { // not refused: a service may use this name
+		s.report(c.Stderr, true, "warning: key %q already starts with the %v, so this locks %q; "+
+			`if you copied the key from "redlock locks", leave out the prefix`, s.key, s.prefix, s.prefix.Text+s.key)
+	}
 	status, err := s.run(c.Stderr)
 	if errors.Is(err, redlock.ErrInvalid) {
 		return 0, errors.New(message(err))

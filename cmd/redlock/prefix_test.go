@@ -71,3 +71,15 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 	h.check("redlock doctor -json - | cat", 0, `"prefix": "lock:\r"`) // the status depends on the nodes' latency
 	h.check("redlock free -yes k", 0, "freed on 3 of 3")
 }
+
+func TestExecWarnsOfKeyThatRepeatsPrefix(t *testing.T) {
+	h := newHost(t, "lock:")
+	h.env = append(h.env, cli.PrefixEnv+"=lock:")
+	const warning = `redlock: warning: key "lock:report" already starts with the prefix "lock:" from REDLOCK_PREFIX, so this locks "lock:lock:report"`
+	h.check("redlock exec report -- redlock exec -E 0 lock:report -- printenv REDLOCK_KEY >out", 0, warning)
+	if got := h.read("out"); got != "lock:report\n" {
+		t.Errorf("got the output %q, want only the unchanged key", got)
+	}
+	h.check("redlock exec -prefix '' lock:other -- true", 0, "")
+	h.check("redlock exec unlock:other -- true", 0, "")
+}
