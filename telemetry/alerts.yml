@@ -56,6 +56,17 @@ groups:
           summary: "{{ $labels.job }}: The idempotency store is unavailable"
           description: "{{ $value | humanizePercentage }} of attempts to claim an idempotency key could not reach the store."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#recordsunavailable
+      # The instance that knows the latest success decides, because others may have just started.
+      - alert: JobOverdue
+        expr: |
+          min by (job, quorumlock_job) (quorumlock_job_success_age_seconds)
+            > max by (job, quorumlock_job) (quorumlock_job_success_max_age_seconds)
+        for: 5m
+        labels: {level: efficiency, severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: The scheduled job {{ $labels.quorumlock_job }} is overdue"
+          description: "{{ if ge $value 1e9 }}No success is recorded.{{ else }}It last succeeded {{ $value | humanizeDuration }} ago.{{ end }}"
+          runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#joboverdue
 
   - name: quorumlock-protection
     rules:

@@ -109,6 +109,13 @@ func (m *maker) gauge(name, unit, what string) metric.Int64Gauge {
 	return i
 }
 
+// observedSeconds returns a gauge whose values come from callbacks.
+func (m *maker) observedSeconds(name, what string) metric.Float64ObservableGauge {
+	i, err := m.meter.Float64ObservableGauge(name, metric.WithUnit("s"), metric.WithDescription(what))
+	m.note(err)
+	return i
+}
+
 // lazyCounter returns a counter whose series are created on first use.
 func (m *maker) lazyCounter(name, unit, what string) metric.Int64Counter {
 	i, err := m.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(what))

@@ -10,9 +10,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/redlocktest"
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
@@ -32,6 +35,8 @@ func TestREADMEListsExportedMetrics(t *testing.T) {
 	for _, key := range []string{"stock:42", "orders"} {
 		w.emitAll(t.Context(), key)
 	}
+	w.watchJob(t, redlocktest.New(t), "backup", time.Hour)
+	poll.Until(t, "the job's series", func() bool { return strings.Contains(w.scrape(), "quorumlock_job") })
 	exported := map[string]map[string]bool{} // labels by name
 	label := regexp.MustCompile(`([a-z_]+)="`)
 	for _, s := range w.series() {
@@ -50,7 +55,7 @@ func TestREADMEListsExportedMetrics(t *testing.T) {
 	}
 	full := strings.NewReplacer("resource", "quorumlock_resource", "operation", "quorumlock_operation", "outcome", "quorumlock_idempotency_outcome",
 		"verdict", "quorumlock_idempotency_verdict", "step", "quorumlock_idempotency_step", "decision", "quorumlock_submit_decision",
-		"cause", "quorumlock_quarantine_cause", ".", "_")
+		"cause", "quorumlock_quarantine_cause", "job", "quorumlock_job", ".", "_")
 	row := regexp.MustCompile("(?m)^\\| `(quorumlock\\.[a-z._]+)` \\| `([a-z_]+)` \\| ([a-z., ]+) \\|")
 	for _, r := range row.FindAllStringSubmatch(read(t, "README.md"), -1) {
 		labels, there := exported[r[2]]

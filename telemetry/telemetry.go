@@ -5,8 +5,8 @@
 // To bound the number of series, metrics are grouped by class: a key prefix
 // declared in [Config].
 //
-// Keys never appear in metrics. Spans include lock keys only if [Config.Keys]
-// is set.
+// No keys appear in metrics, except those given to [Telemetry.WatchJob]. Spans
+// include lock keys only if [Config.Keys] is set.
 //
 // The README.md in this directory lists the metrics and alerts, with a runbook
 // for each alert.
@@ -53,6 +53,7 @@ type Config struct {
 // A Telemetry records events as metrics and spans. It is safe for concurrent
 // use and adds about a microsecond to a lock operation.
 type Telemetry struct {
+	meter      metric.Meter
 	tracer     trace.Tracer
 	keys       bool
 	resources  classes
@@ -73,7 +74,8 @@ type Telemetry struct {
 	store           histogram     // step, reason
 	unknown         *unknownGauge // operation
 
-	decisions metric.Int64Counter
+	decisions         metric.Int64Counter
+	jobAge, jobMaxAge metric.Float64ObservableGauge // job
 }
 
 const scope = "github.com/quorumlock/quorumlock/telemetry"
@@ -94,8 +96,8 @@ func New(c Config) (*Telemetry, error) {
 	if c.Tracer == nil {
 		c.Tracer = otel.GetTracerProvider()
 	}
-	t := &Telemetry{tracer: c.Tracer.Tracer(scope), keys: c.Keys, resources: resources, operations: operations}
-	m := &maker{meter: c.Meter.Meter(scope)}
+	t := &Telemetry{meter: c.Meter.Meter(scope), tracer: c.Tracer.Tracer(scope), keys: c.Keys, resources: resources, operations: operations}
+	m := &maker{meter: t.meter}
 	resource, operation := resources.attributes("quorumlock.resource"), operations.attributes("quorumlock.operation")
 
 	t.acquire = m.histogram("quorumlock.lock.acquire.duration", "Time to acquire a lock or fail, including waiting.", work, resource, reasons)
@@ -117,6 +119,8 @@ func New(c Config) (*Telemetry, error) {
 	t.unknown = newUnknownGauge(m.gauge("quorumlock.idempotency.unknown", "{record}", "Idempotency records with an unknown outcome, as of the last sweep."), operation)
 
 	t.decisions = m.lazyCounter("quorumlock.submit.decisions", "{request}", "Requests handled by SubmitOnce, by decision.")
+	t.jobAge = m.observedSeconds("quorumlock.job.success.age", "Time since the last success of a watched job.")
+	t.jobMaxAge = m.observedSeconds("quorumlock.job.success.max_age", "Age of the last success at which a watched job is overdue.")
 	return t, errors.Join(m.errs...)
 }
 

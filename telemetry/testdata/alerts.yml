@@ -38,6 +38,45 @@ tests:
       - {expr: *firing, eval_time: 23m}
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 100m, exp_samples: [{labels: '{job="shop",alertname="LockNodeDown"}', value: 1}]}
+  - name: JobOverdue, ignoring an instance that knows no success
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_job_success_age_seconds{job="shop",instance="a",quorumlock_job="report"}', values: '0+60x59 0+60x90'}
+      - {series: 'quorumlock_job_success_age_seconds{job="shop",instance="b",quorumlock_job="report"}', values: '1e9x150'}
+      - {series: 'quorumlock_job_success_max_age_seconds{job="shop",instance="a",quorumlock_job="report"}', values: '4200x150'}
+      - {series: 'quorumlock_job_success_age_seconds{job="shop",instance="a",quorumlock_job="backup"}', values: '5000+60x150'}
+      - {series: 'quorumlock_job_success_max_age_seconds{job="shop",instance="a",quorumlock_job="backup"}', values: '93600x150'}
+      - {series: 'quorumlock_job_success_age_seconds{job="other",quorumlock_job="report"}', values: '0x150'}
+      - {series: 'quorumlock_job_success_max_age_seconds{job="other",quorumlock_job="report"}', values: '93600x150'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 130m}
+      - {expr: *firing, eval_time: 140m, exp_samples: [{labels: '{job="shop",alertname="JobOverdue"}', value: 1}]}
+    alert_rule_test:
+      - alertname: JobOverdue
+        eval_time: 140m
+        exp_alerts:
+          - exp_labels: &overdue {job: shop, quorumlock_job: report, level: efficiency, severity: ticket}
+            exp_annotations:
+              summary: "shop: The scheduled job report is overdue"
+              description: "It last succeeded 1h 20m 0s ago."
+              runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#joboverdue
+  - name: JobOverdue, without any success
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_job_success_age_seconds{job="shop",quorumlock_job="report"}', values: '_x90 1e9x60'}
+      - {series: 'quorumlock_job_success_max_age_seconds{job="shop",quorumlock_job="report"}', values: '_x90 4200x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 92m}
+    alert_rule_test:
+      - alertname: JobOverdue
+        eval_time: 100m
+        exp_alerts:
+          - exp_labels: *overdue
+            exp_annotations:
+              summary: "shop: The scheduled job report is overdue"
+              description: "No success is recorded."
+              runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#joboverdue
   - name: LockNoQuorum, ignoring contention
     interval: 1m
     input_series:

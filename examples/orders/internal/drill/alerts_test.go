@@ -83,8 +83,8 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 }
 
 // monitoredQueries returns the dashboard queries and the metric names used in alerts.
-// It omits those that need an in-progress key or a sweep, which the test does
-// not produce.
+// It omits those that need an in-progress key, a sweep or a scheduled job, which the
+// test does not produce.
 func monitoredQueries() (all []string) {
 	for _, file := range []string{"../../../../telemetry/dashboard.json", "../../dashboard.json"} {
 		text, err := os.ReadFile(file)
@@ -105,7 +105,7 @@ func monitoredQueries() (all []string) {
 		must(err)
 		all = append(all, regexp.MustCompile(`\b(quorumlock|orders)_[a-z_]+_[a-z]+\b`).FindAllString(string(text), -1)...)
 	}
-	others := regexp.MustCompile(`idempotency_age|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|quarantine_cause|resource|operation)$`) // the last five are label names
+	others := regexp.MustCompile(`idempotency_age|quorumlock_job|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|quarantine_cause|resource|operation)$`) // the last five are label names
 	return slices.DeleteFunc(all, others.MatchString)
 }
 
