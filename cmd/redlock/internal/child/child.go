@@ -2,8 +2,8 @@
 // be stopped at any time and otherwise behaves as if the user had started it.
 //
 // On Linux, macOS and the BSDs, the command gets its own process group. It can still
-// use the terminal, and is suspended and resumed together with this process. On other
-// systems, only the command itself can be stopped.
+// use the terminal, and is suspended and resumed together with this process. On Windows,
+// only the command itself can be stopped. Other systems are not supported.
 //
 // The command has time left while Command.TimeLeft is positive; for redlock, until just before its lock expires.
 // A guardian is a second process that kills the command if this process dies, or is paused until no time is left.
