@@ -3,7 +3,7 @@
 //
 // On Linux, macOS and the BSDs, the command gets its own process group. It can still
 // use the terminal, and is suspended and resumed together with this process. On Windows,
-// only the command itself can be stopped. Other systems are not supported.
+// it gets a job object, whose processes can only be killed. Other systems are not supported.
 //
 // The command has time left while Command.TimeLeft is positive; for redlock, until just before its lock expires.
 // A guardian is a second process that kills the command if this process dies, or is paused until no time is left.
