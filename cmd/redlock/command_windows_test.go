@@ -1,0 +1,58 @@
+package main
+
+import (
+	"bufio"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/windows"
+)
+
+var observer = flag.String("observer", "", "the address to which TestWindowsCommand connects")
+
+// TestWindowsCommand is the command that TestExecOnWindows gives redlock. Its arguments are its
+// own name and those of its descendants, one for each generation. It starts its child at once.
+// It then sends its name to the observer, and answers each line until one holds an exit status.
+func TestWindowsCommand(t *testing.T) {
+	if *observer == "" {
+		t.Skip("runs as a child process")
+	}
+	name, descendants := flag.Arg(0), flag.Args()[1:]
+	if len(descendants) > 0 {
+		startDescendants(t, descendants)
+	}
+	conn, err := net.Dial("tcp", *observer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintln(conn, name)
+	for lines := bufio.NewScanner(conn); lines.Scan(); {
+		if status, err := strconv.Atoi(lines.Text()); err == nil {
+			syscall.Exit(status) // os.Exit(0) panics in a test
+		}
+		fmt.Fprintln(conn, name)
+	}
+}
+
+// startDescendants starts the first of names. If that is "breakaway", it asks to leave the job.
+func startDescendants(t *testing.T, names []string) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"-test.run=^TestWindowsCommand$", "-observer=" + *observer}
+	cmd := exec.Command(self, append(args, names...)...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if names[0] == "breakaway" {
+		cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_BREAKAWAY_FROM_JOB}
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+}
