@@ -40,19 +40,23 @@ func TestWindowsCommand(t *testing.T) {
 	}
 }
 
-// startDescendants starts the first of names. If that is "breakaway", it asks to leave the job.
+// startDescendants starts the first of names. If that is "breakaway", it leaves the job if it may.
 func startDescendants(t *testing.T, names []string) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	args := []string{"-test.run=^TestWindowsCommand$", "-observer=" + *observer}
-	cmd := exec.Command(self, append(args, names...)...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	if names[0] == "breakaway" {
-		cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_BREAKAWAY_FROM_JOB}
+	start := func(flags uint32) error {
+		cmd := exec.Command(self, append(args, names...)...)
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: flags}
+		return cmd.Start()
 	}
-	if err := cmd.Start(); err != nil {
+	if names[0] == "breakaway" && start(windows.CREATE_BREAKAWAY_FROM_JOB) == nil {
+		return
+	}
+	if err := start(0); err != nil {
 		t.Fatal(err)
 	}
 }

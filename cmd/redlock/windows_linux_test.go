@@ -71,11 +71,11 @@ func TestExecOnWindows(t *testing.T) {
 		r.checkExit(0)
 		r.checkRunning("child", "grandchild")
 	})
-	t.Run("ChildMayBreakAway", func(t *testing.T) {
+	t.Run("ChildCannotBreakAway", func(t *testing.T) {
 		r := w.start(newHost(t), "k --", "command", "breakaway")
-		r.redlock.signal(syscall.SIGKILL)
-		poll.UntilWithBackoff(t, "the command to end", func() bool { return !r.isRunning("command") })
-		r.checkRunning("breakaway")
+		r.check(`redlock free -yes k >/dev/null 2>&1`, 0, "")
+		r.checkExit(exitLost)
+		r.checkEnded("command", "breakaway")
 	})
 }
 

@@ -16,7 +16,7 @@ var ntResumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumePro
 
 // A Process is a running command and its job object. Its methods are not safe for concurrent use.
 type Process struct {
-	job    windows.Handle // holds the command and its descendants, except those that ask to break away
+	job    windows.Handle // holds the command and its descendants
 	exited chan Status    // receives the command's status once
 
 	// Package windows takes these buffers as a uintptr, so they must not be on a stack, which can move.
@@ -69,9 +69,10 @@ func (p *Process) resumeInJob(process uintptr) (err error) {
 	return nil
 }
 
-// setLimits replaces the job's limits. It always allows CREATE_BREAKAWAY_FROM_JOB, which would otherwise fail.
+// setLimits replaces the job's limits. They must not allow a process to break away, because the
+// shells of Cygwin then start every program outside the job.
 func (p *Process) setLimits(flags uint32) error {
-	p.limits.BasicLimitInformation.LimitFlags = flags | windows.JOB_OBJECT_LIMIT_BREAKAWAY_OK
+	p.limits.BasicLimitInformation.LimitFlags = flags
 	_, err := windows.SetInformationJobObject(p.job, windows.JobObjectExtendedLimitInformation,
 		uintptr(unsafe.Pointer(&p.limits)), uint32(unsafe.Sizeof(p.limits)))
 	return err
