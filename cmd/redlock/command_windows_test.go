@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock/internal/child"
 )
 
 var observer = flag.String("observer", "", "the address to which TestWindowsCommand connects")
@@ -58,5 +60,31 @@ func startDescendants(t *testing.T, names []string) {
 	}
 	if err := start(0); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestWindowsInterruptedCommand runs under Wine as part of TestExecOnWindows. It calls Signal itself,
+// because nothing shows when redlock.exe has seen a Ctrl-C.
+func TestWindowsInterruptedCommand(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	args := []string{os.Args[0], "-test.run=^TestWindowsCommand$", "-observer=" + listener.Addr().String(), "command"}
+	p, err := child.Start(child.Command{Path: args[0], Args: args})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	conn, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	p.Signal(os.Interrupt)
+	fmt.Fprintln(conn, 0)
+	if status := <-p.Exited(); status.Code != 0 || !status.AskedToExit {
+		t.Errorf("the status is %+v, want 0 after a request to exit", status)
 	}
 }

@@ -71,6 +71,12 @@ func TestExecOnWindows(t *testing.T) {
 		r.checkExit(0)
 		r.checkRunning("child", "grandchild")
 	})
+	t.Run("InterruptedCommandIsNoSuccess", func(t *testing.T) {
+		h := newHost(t)
+		h.env = append(h.env, w.env...)
+		h.must(os.Symlink(w.dir+"/command.exe", h.dir+"/command.exe"))
+		h.check(`wine ./command.exe -test.v -test.run=TestWindowsInterruptedCommand >log 2>&1; cat log`, 0, "--- PASS")
+	})
 	t.Run("ChildCannotBreakAway", func(t *testing.T) {
 		r := w.start(newHost(t), "k --", "command", "breakaway")
 		r.check(`redlock free -yes k >/dev/null 2>&1`, 0, "")

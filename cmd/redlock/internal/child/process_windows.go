@@ -3,6 +3,7 @@ package child
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"unsafe"
 
@@ -18,6 +19,7 @@ var ntResumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumePro
 type Process struct {
 	job    windows.Handle // holds the command and its descendants
 	exited chan Status    // receives the command's status once
+	asked  atomic.Bool    // Signal has been called
 
 	// Package windows takes these buffers as a uintptr, so they must not be on a stack, which can move.
 	limits     windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
@@ -47,7 +49,7 @@ func Start(c Command) (*Process, error) {
 	}
 	go func() {
 		cmd.Wait() // ProcessState has the result
-		p.exited <- Status{Code: cmd.ProcessState.ExitCode()}
+		p.exited <- Status{Code: cmd.ProcessState.ExitCode(), AskedToExit: p.asked.Load()}
 	}()
 	return p, nil
 }
@@ -84,6 +86,7 @@ func (p *Process) Exited() <-chan Status { return p.exited }
 // Signal kills the job's processes, because Windows cannot send sig. It ignores
 // os.Interrupt, which the console also sends to them.
 func (p *Process) Signal(sig os.Signal) {
+	p.asked.Store(true)
 	if sig != os.Interrupt {
 		p.Kill()
 	}
