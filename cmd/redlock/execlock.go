@@ -25,9 +25,10 @@ type lockedFunc = func(context.Context, *redlock.Lease) error
 func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
 	// Call the library repeatedly, to report the first failure and because jobs.Once does not wait for
 	// an earlier tick's run. JoinAll makes the calls count as one tick, even if this process is paused.
-	begun := clock.System{}.Now()
-	lockaccess.To(locker).Retries().JoinAll(begun)
-	left := func() time.Duration { return s.wait - clock.System{}.Now().Lower(begun) }
+	access := lockaccess.To(locker)
+	begun := access.Now()
+	access.Retries().JoinAll(begun)
+	left := func() time.Duration { return s.wait - access.Now().Steady(begun) }
 
 	err := s.runInMode(ctx, locker.WithMaxWait(0), fn)
 	if s.waitUnset && s.mayRetry(err) && s.awaitQuarantine(ctx, locker, stderr, err) {
@@ -41,15 +42,40 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	} else {
 		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
 	}
+	return s.retryLocked(ctx, locker, left, err, fn)
+}
+
+// maxLateness is how long after the end of -wait the command may still start.
+const maxLateness = time.Second
+
+// errLate ends a try that has got the lock too late.
+var errLate = errors.New("-wait has ended")
+
+// retryLocked repeats a try that has failed with err, while left is positive. It then makes a last
+// try, because the lock may have become free during the last pause. If it is over maxLateness
+// late, as after this process was paused, it returns the latest failure instead of calling fn.
+func (s execSettings) retryLocked(ctx context.Context, locker *redlock.Locker, left func() time.Duration, err error, fn lockedFunc) error {
+	isLate := func() bool { return left() < -maxLateness }
+	unlessLate := func(ctx context.Context, lease *redlock.Lease) error {
+		if isLate() && s.atLeast == 0 { // -at-least has recorded its start, so no other host would run the tick
+			return errLate
+		}
+		return fn(ctx, lease)
+	}
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
-	for n := 0; left() > 0 && ctx.Err() == nil; n++ {
-		if err = s.runInMode(ctx, locker.WithMaxWait(left()), fn); !s.mayRetry(err) {
-			return err
+	for n := 0; !isLate() && ctx.Err() == nil; n++ {
+		limit := left()
+		latest := s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
+		if errors.Is(latest, errLate) {
+			break
+		}
+		err = latest
+		if limit <= 0 || !s.mayRetry(err) {
+			break
 		}
 		clock.Sleep(ctx, clock.System{}, min(backoff(n), left()))
 	}
-	// The lock may have become free during the last pause.
-	return s.runInMode(ctx, locker.WithMaxWait(0), fn)
+	return err
 }
 
 // maxQuarantineWait limits how long exec waits for a quarantine without -wait. It is cron's shortest period.

@@ -58,6 +58,44 @@ func TestPausedExecSkipsJobThatRanMeanwhile(t *testing.T) {
 	}
 }
 
+// The pause falls between two tries, or just after a try has got the lock.
+func TestPausedExecStartsAtMostOneSecondLate(t *testing.T) {
+	for _, s := range []execSettings{{}, {atLeast: time.Minute}, {every: time.Minute}, {shared: true}} {
+		for _, underLock := range []bool{false, true} {
+			for pause, inTime := range map[time.Duration]bool{3900 * time.Millisecond: true, 4100 * time.Millisecond: false} {
+				bubble.Test(t, func(t *testing.T) {
+					s.key, s.wait, s.verbose = "k", 3*time.Second, true
+					nodes := redlocktest.NewNodes(1)
+					lease, err := nodes.Locker(t, redlock.Config{}).TryAcquire(t.Context(), "k")
+					if err != nil {
+						t.Fatal(err)
+					}
+					mine := nodes.Locker(t, redlock.Config{Fair: s.shared, Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
+						if underLock && e.Key == "k" && e.Err == nil {
+							time.Sleep(pause)
+						}
+					}}})
+					stderr := pausingWriter(func() {
+						lease.Release(t.Context())
+						if !underLock {
+							time.Sleep(pause)
+						}
+					})
+					ran := false
+					err = s.runLocked(t.Context(), mine, stderr, func(context.Context, *redlock.Lease) error {
+						ran = true
+						return nil
+					})
+					ownsTick := underLock && s.atLeast > 0
+					if want := inTime || ownsTick; ran != want || (err == nil) != want || !want && exitStatus(err) != exitHeld {
+						t.Errorf("%+v, paused for %v, under the lock: %t: ran = %t, and got %v", s, pause, underLock, ran, err)
+					}
+				})
+			}
+		}
+	}
+}
+
 func TestExecWaitsForEarlierTicksRun(t *testing.T) {
 	for wait, want := range map[time.Duration]error{time.Second: jobs.ErrSkipped, 3 * time.Second: nil} {
 		bubble.Test(t, func(t *testing.T) {

@@ -200,3 +200,23 @@ func TestExecFailsIfOnlyLongerHoldBlocksTick(t *testing.T) {
 	h.check(`redlock free k -yes`, 0, "cleared on all nodes")
 	h.check(tick, 0, "ran")
 }
+
+func TestStoppedExecDoesNotStartAfterItsWait(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
+	h := newHost(t)
+	holder, _ := h.hold("")
+	late := h.start(`exec redlock exec -v -wait 3s k -- touch ran`)
+	late.awaitOutput("waiting")
+	late.signal(syscall.SIGSTOP)
+	h.write("go", "")
+	holder.check(0, "")
+	time.Sleep(4100 * time.Millisecond)
+	late.signal(syscall.SIGCONT)
+	late.Wait()
+	if status := late.ProcessState.ExitCode(); status != exitHeld && status != exitNoQuorum { // a request may have timed out
+		t.Errorf("got status %d and %q, want it to give up", status, late.output)
+	}
+	h.check(`test ! -e ran`, 0, "")
+}
