@@ -145,7 +145,7 @@ func (w *world) startRun(c *client, begun, called time.Duration) *jobRun {
 		if begun < earlier.until {
 			w.violates("%s repeated the job of %s, %v too early", c.name, earlier.client.name, earlier.until-begun)
 		}
-		if w.now < earliestEnd(earlier.ended, w.now-called) && called < earlier.ended && !c.wasHalted() {
+		if w.now < earliestEnd(earlier.ended, w.now-called) && called < earlier.ended {
 			w.violates("%s repeated the job of %s, for which it had waited", c.name, earlier.client.name)
 		}
 	}
