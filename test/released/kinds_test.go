@@ -29,6 +29,7 @@ var firstFormat = map[string]int{
 	"tx-marked": 6,
 	"claim":     7,
 	"path":      8,
+	"duration":  9,
 }
 
 // forEachStored runs f as a subtest for each format that has a fixture of the given kind,
@@ -313,6 +314,20 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 		}
 		if err := ensure(10 * time.Hour); !errors.Is(err, ran) {
 			t.Errorf("Ensure with a period below the stored success's age = %v, want the job's error", err)
+		}
+	})
+}
+
+// The stored success has just ended, so only its duration can make the job due.
+func TestStoredSuccessCountsFromItsStart(t *testing.T) {
+	redisproc.Require(t)
+	t.Parallel()
+	forEachSince(t, firstFormat["duration"], func(t *testing.T, format past.Format) {
+		urls := startNodes(t, 3)
+		mark(t, urls, scene.Prefix)
+		locker := dial(t, restoreKind(t, format, "job", urls), scene.LockConfig("current"))
+		if err := jobs.Ensure(guarded(t), locker, scene.Daily, scene.JobTime, func(context.Context, *redlock.Lease) error { return nil }); err != nil {
+			t.Errorf("Ensure with the stored run's duration as its period = %v, want a run", err)
 		}
 	})
 }

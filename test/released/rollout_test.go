@@ -1,7 +1,9 @@
 package released
 
 import (
+	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -112,4 +114,26 @@ func TestMixedVersionsSkipEachOthersTicks(t *testing.T) {
 		newClient(t, url).Del(t.Context(), "quorumlock:marker")
 	}
 	current.check(t, 75, tick+"-wait 10s b -- sh -c", mustNotRun) // all nodes are quarantined
+}
+
+func TestBothVersionsSkipJobThatTheOtherHasRun(t *testing.T) {
+	current, released := buildVersions(t)
+	urls := startNodes(t, 3)
+	mark(t, urls, "")
+	versions := []executable{current.on(urls...), released.on(urls...)}
+	for i, runner := range versions {
+		for _, flag := range []string{"-every", "-at-least"} {
+			line := fmt.Sprintf("exec -strict -wait 1m %s 24h job%[1]s%d --", flag, i)
+			runner.check(t, 0, line+" sleep 0.1")
+			versions[1-i].check(t, 75, line+" sh -c", mustNotRun)
+		}
+	}
+	// The latest release restores a lost copy with the run's duration.
+	const key = "job-every0:quorumlock:success"
+	node := newClient(t, urls[0])
+	node.Del(t.Context(), key)
+	poll.Until(t, "the record's repair", func() bool {
+		versions[1].check(t, 75, "exec -strict -wait 1m -every 24h job-every0 -- sh -c", mustNotRun)
+		return regexp.MustCompile(` \d{3,}ms `).MatchString(node.Get(t.Context(), key).Val())
+	})
 }

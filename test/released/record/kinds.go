@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"regexp"
+	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -106,7 +107,8 @@ func storeHold(ctx context.Context, r *recording) error {
 }
 
 func storeJob(ctx context.Context, r *recording) error {
-	if err := jobs.Once(ctx, r.holder, scene.Daily, scene.Day, func(context.Context, *redlock.Lease) error { return nil }); err != nil {
+	job := func(context.Context, *redlock.Lease) error { time.Sleep(scene.JobTime); return nil }
+	if err := jobs.Once(ctx, r.holder, scene.Daily, scene.Day, job); err != nil {
 		return err
 	}
 	return errors.Join(r.awaitCount(ctx, 2, "^quorumlock:job"), r.await(ctx, scene.Daily, "^$"))

@@ -39,6 +39,9 @@ const (
 
 	// Day is the hold of [Daily].
 	Day = 24 * time.Hour
+
+	// JobTime is the least duration of the run of [Daily], since format 9.
+	JobTime = 5 * time.Second
 )
 
 // BracedKeys has a key for each way of naming a counter and a queue. Each has a fence

@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', '4MNGZFERYDZPAOVC5MV365FXHV', '2027-01-08 16:25:15.262519+00', 1, '2027-01-08 16:25:15.253931+00', NULL, 'a program', '', '\x73026b315f1151622a38a2df36c5ae3f3d2ab95f3a29c68c160b4047d1a6dfa10aa9da61c7518a0f5cda5179dd1fc8b6103e3aaa1ec6dccdd3b5539eeeb86232ca414c815974d7d1728470242a7833d81c7d3e371e3194e29aa2ab49d49e64e0d014ab17b19a0ceace7507498c387c8c1a19ac7eb6529b', '2027-01-09 16:25:16.253931+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'JS2DZ4VGROJPLWFED6HS3KTK4I', '2027-01-08 16:25:15.279005+00', 1, '2027-01-08 16:25:15.271507+00', NULL, 'a program', '', '\x73026b311202a34d0f5c2bac37b565a9e5cb16ed967c57810ada6238ed53db88eb27b29f3e4a46d91856c5c5c6d75351f0d78c858703f4aa2112305d98af5b69f95fad7390ea3253bfa77c1558d41a55de4dbbc4c41f5a44a6652d160389a9d291aa93b3b7dd45eb3fc71d6f0094e7d170ace78756759b', '2027-01-09 16:25:16.271507+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'HUP63QMQEGK7VWPYXYN34ZGGER', '2027-01-08 16:25:15.281821+00', 1, '2027-01-08 16:25:15.281821+00', NULL, 'a program', '', '\x73026b319588c52618f4595c3799a5b2c99f109e6ac09e66f008ab3a536b797fda', '2027-01-09 16:25:16.281821+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', 'M6QJQAJEIPUROWOJZSBHQ52IFB', '2027-01-08 16:25:15.286892+00', 1, '2027-01-08 16:25:15.285864+00', NULL, 'a program', '', '\x73026b310c785fcff43272133e3a9100270a9d67e561823459068d26e6193765a6e5554b532e19a19a18ec2807087a221b780a767ab567a4185dadf31b56085b9f84a590222c47ed1eb842f834262a43fb', '2027-01-09 16:25:16.285864+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', '3TYMDH7BMSHQXW5EYTV63AABMZ', '2027-01-08 16:25:15.290265+00', 1, '2027-01-08 16:25:15.289612+00', NULL, 'a program', '', '\x73026b311c69167c03248016fc429789f1eeece9694ba84b4297c30c8898210347370e923fe907a1d1699fefa298590a0ba274f329bcd83618a0d4ee7a9fac10d5d5e0cd5cf3b88ffd2833a2168f93a561', '2027-01-09 16:25:16.289612+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'PMMKD34KM63MV5IFG6FRIFX4CG', '2027-01-08 16:25:15.292468+00', 1, '2027-01-08 16:25:15.291926+00', NULL, 'a program', '', '\x73026b3114a838c726a4191549ae8baaab2f6fbffb27c10391809af570bcb21eb10b277e6143b1cd661a7834f2e0779d6f491db5dfeda587a4e28bc1cad1f1765ea117968e3531eda733107d4bf9196cc4', '2027-01-09 16:25:16.291926+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', 'XATHLIKGPAKKSZHXBNOMNCRRDM', '2027-01-08 16:25:15.294491+00', 1, '2027-01-08 16:25:15.293902+00', NULL, 'a program', '', '\x73026b3173400a294c75edd7ef24789e27a4b389af2322206afdd9f4d3ebedc412f6ff9aa13e4996bb2d6f0ae40ff834c92c822c68980bf16d8125762fe993d00532b12cf9903828f5982cb4f553a67d77', '2027-01-09 16:25:16.293902+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', 'EG6QIX4P4WKZSUXWFH56Z54UXD', '2027-01-08 16:25:15.298062+00', 1, '2027-01-08 16:25:15.297589+00', NULL, 'a program', '', '\x73026b317a8c069cd7c36d41bfc1796bbb00bb0ba34d7b85457d90e8f3465c5890069221ac8e2b1f29d78b8fc4f03cdac5e113927ed223d286833843a5245ba2a213def8fc240e806f84edfea11ad9a647', '2027-01-09 16:25:16.297589+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', '6X3UEAJMDAUMB2JIM7RJYFLUH7', '2027-01-08 16:25:15.302243+00', 1, '2027-01-08 16:25:15.301598+00', NULL, 'a program', '', '\x73026b31f572fd4d0b38a7bc80d8af56624f062f4e6708d00ef7dc76d2889fc38722c220028a17321292f94b1e42c8a4f318e2566dc9097e18c002852b46f0bc5c7e88d81e2b68292a9f4c8a257b9db122', '2027-01-09 16:25:16.301598+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', 'ZO637X53RQUYL3G6CSAMOADFNO', '2027-01-08 16:25:15.305617+00', 1, '2027-01-08 16:25:15.30287+00', NULL, 'a program', '', '\x73026b31a9ad787aabde31abe63fa33ad57f235a87c943514db3b5d250384093396b7fdccaa2aaaea1a0160a18e45fce9e9f12aa86073e300532fa765b49add6989d5dcb83242c2d6302e43013e9cddabb', '2027-01-09 16:25:16.30287+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', 'F7SR4Q63J2GZIJOAEXLYLSFEPI', '2027-01-08 16:25:15.309579+00', 1, '2027-01-08 16:25:15.309054+00', NULL, 'a program', '', '\x73026b31c130087a79c3f70f5cc606e121630e714648b8f9ef2f22bb7a4c94d821a9607dddc015a7beff5b12d14ff22316e1d30e1b38e891a882a67acdefbaa3745f4c550f18bbb0c60a2b38377dd49dd2', '2027-01-09 16:25:16.309054+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'JDPMAEKNRCECKXSFWAISVWWYTP', '2027-01-08 16:25:15.313596+00', 1, '2027-01-08 16:25:15.313075+00', NULL, 'a program', '', '\x73026b313e9bf90025fa096039ed7632adb5e054689b0a88467a2b224359c03d9fd57c1ded03d81aaf98c01f1515ed1bd8e2cbeed17d13d47910292b2b4f71b7c39463e127f54e0d39a6d2bc6d7f661aa6', '2027-01-09 16:25:16.313075+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'QJNHMCK6HIXOBEJW2B3UMI7ZQS', '2027-01-08 16:25:15.318121+00', 1, '2027-01-08 16:25:15.317612+00', NULL, 'a program', '', '\x73026b31382f290babb3042f86681ac263691a8b20e0fd0587ded6cf9c1f10772077355fd6ba8ff3703c2956095898a7912d5fa0b6fd40a1f48f4876312f27c7c9130efe3c68842360317ce513cfe90800', '2027-01-09 16:25:16.317612+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', 'HZCUEVJBVXXCBVYK54JUV3ZJKC', '2027-01-08 16:25:15.321993+00', 1, '2027-01-08 16:25:15.321539+00', NULL, 'a program', '', '\x73026b31e2f9eb605eb92729583cfaa261fe1485104e6361f5b85a90628961f6360c9c20c8262175515de314da5003a87b58d5095d9a136a4889a44287bd0d89d1a75b47f7262a8df6c6da0dab86dd5266', '2027-01-09 16:25:16.321539+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', 'OQLOSERMVLG6JFJE62OZJG4MHX', '2027-01-08 16:25:15.323694+00', 1, '2027-01-08 16:25:15.323239+00', NULL, 'a program', '', '\x73026b31d1ed7a50a9c96e1e4f65145f672e573e8c856cbebde4ce9af386230246c41ccbfca0ea09993f48a56e9129e759aed08e6e2aa4684061c35c25dfac91ebf0c64852be875865b9b61cfe67a56f2d', '2027-01-09 16:25:16.323239+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', '5UOT2TXCBYOPSB4ZEX5MOHMJKZ', '2027-01-08 16:25:15.32547+00', 1, '2027-01-08 16:25:15.325016+00', NULL, 'a program', '', '\x73026b31197f0cdfff110c20621c7f19e49beaa032ed3d7366b0ec9081055d9bd41a68408dd8fc09291e0b2f52f1539ea490fd36b997f8b0390629481a054854fa044bf8e2bec6be5faa3817bdf7c28b10', '2027-01-09 16:25:16.325016+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'SOPERBIULNIGBIQHK6HDY2FSO3', '2027-01-08 16:25:15.330003+00', 1, '2027-01-08 16:25:15.329547+00', NULL, 'a program', '', '\x73026b317a7d08f13684cdeeb6f52b6c43d1aab9b1179d92e21e06a70a98483e4b058fb41a0efd14aa926bb0b256fd6c8e7fc700c9ed8e432f048a29f02049e4f1fab474393599eaa3d3cdb32d0f79918a', '2027-01-09 16:25:16.329547+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', 'B7AKMH5S2AETESFSDKG6PC6TOF', '2027-01-08 16:25:15.334016+00', 1, '2027-01-08 16:25:15.333527+00', NULL, 'a program', '', '\x73026b31bfcb6f3b4bd6494ec1d1a9644257ccaf18c2aabf015644cdb103c4fc43b3c3a8be6ef5c65227d894d1e99240ef8dc46c1e0077c82d5d22107f28adaf5fb502d4f2eab43ebc704366969cc7f3ba', '2027-01-09 16:25:16.333527+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'VRMU2ID32N3USRSUPF3UPYJZD4', '2027-01-08 16:25:15.337585+00', 1, '2027-01-08 16:25:15.337585+00', NULL, 'a program', '', '\x73026b31c35da05723fc1e3debac69e0bc0fc808e0c7d05334374c78c08a3e87cb', '2027-01-09 16:25:16.337585+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
