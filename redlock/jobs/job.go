@@ -106,8 +106,8 @@ func checkLease(lease *redlock.Lease) error {
 }
 
 // recordSuccess writes the record of a success whose run started at began, unless the lock turns
-// out to have been freed. If persist is set, it retries for as long as lease is now valid. A
-// failure goes only to the trace: an error would make the caller repeat the work.
+// out to have been freed. It repeats a failed write once or, with persist, for as long as lease is
+// now valid. A failure goes only to the trace: an error would make the caller repeat the work.
 //
 // It reports whether the run counts as a success even if the release then finds the lease lost. The
 // run counts once a node may have the record, because one copy makes other calls skip the job.
@@ -127,7 +127,9 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, began clo
 			success.Took = j.access.Now().Lower(began)
 			err = reading.Replace(ctx, success)
 		}
-		if err == nil || !persist || j.access.Now().Upper(start) >= limit {
+		mayHaveCollided := mayBeRecorded && n == 0 // with a repair, or with Status
+		retry := err != nil && (persist || mayHaveCollided)
+		if !retry || j.access.Now().Upper(start) >= limit {
 			break
 		}
 		if err := j.access.Sleep(ctx, j.access.Backoff(n)); err != nil {
