@@ -195,7 +195,7 @@ func TestExecFailsIfOnlyLongerHoldBlocksTick(t *testing.T) {
 	h := newHost(t)
 	const tick = `redlock exec -E 0 -wait 1m -at-least 100ms k -- echo ran`
 	h.check(`redlock exec -at-least 12h k -- sleep 1`, 0, "")
-	h.check(tick, 2, `hold of 12h0m0s blocks this call, whose hold is 100ms: once all hosts use the shorter hold, end the longer one with "redlock free"`)
+	h.check(tick, 2, `hold of 12h0m0s blocks this call, whose hold is 100ms: once all hosts use the shorter hold, end the longer one with "redlock free KEY"`)
 	h.check(`redlock exec -E 0 -at-least 12h k -- echo ran`, 0, "")
 	h.check(`redlock free k -yes`, 0, "cleared on all nodes")
 	h.check(tick, 0, "ran")
