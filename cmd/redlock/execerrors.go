@@ -21,6 +21,9 @@ const (
 	exitNotFound      = 127
 )
 
+// errLate ends a try that has got the lock, but too late.
+var errLate = errors.New("did not start the command: redlock was paused, and -wait has ended")
+
 // A terminatedError reports that redlock ended the command because its lease was lost or expiring.
 type terminatedError struct {
 	key   string // the lock's key, as given on the command line
@@ -69,6 +72,8 @@ func exitStatus(err error) int {
 		return exitNotFound
 	case failedToStart:
 		return exitNotExecutable
+	case errors.Is(err, errLate): // not exitHeld, which -E 0 hides: no other host may have run the command
+		return exitNoQuorum
 	case redlock.Ran(err): // includes a terminatedError
 		return exitLost
 	case errors.Is(err, redlock.ErrHeld):

@@ -26,7 +26,7 @@ type execSettings struct {
 	wait       time.Duration  // -wait: how long to wait for the lock; if zero, try once
 	waitUnset  bool           // neither -wait nor -every is given: wait only for a short quarantine
 	atLeast    time.Duration  // -at-least: skip the command for this long after a run starts; zero if unset
-	every      time.Duration  // -every: skip the command for this long after a success; zero if unset
+	every      time.Duration  // -every: the period in which the command must succeed; zero if unset
 	shared     bool           // -shared: take a read lock
 	slots      int            // -slots: how many holders may run at once, as a semaphore; zero if unset
 	heldStatus int            // -E: the exit status if the lock is held or the run is skipped; default exitHeld
@@ -39,8 +39,8 @@ type execSettings struct {
 // minTTL leaves time to renew a lock, and to stop the command if that fails.
 const minTTL = 100 * time.Millisecond
 
-// unlimitedWait is the value of execSettings.wait for -every without -wait.
-const unlimitedWait time.Duration = math.MaxInt64
+// unlimitedWait is the value of execSettings.wait for -every without -wait. It leaves room for maxLateness.
+const unlimitedWait time.Duration = math.MaxInt64 / 2
 
 var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: redlock exec backup -- ./backup.sh")
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -29,10 +30,21 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	begun := access.Now()
 	access.Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - access.Now().Steady(begun) }
+	isLate := func() bool { return s.wait > 0 && left() < -maxLateness }
+	// Refuse a late lock only after a pause, which delays this timer too. A slow node can make every
+	// call late, and the job would then never run.
+	var wasAwake atomic.Bool
+	defer time.AfterFunc(s.wait+maxLateness/2, func() { wasAwake.Store(!isLate()) }).Stop()
+	unlessLate := func(ctx context.Context, lease *redlock.Lease) error {
+		if isLate() && !wasAwake.Load() {
+			return errLate
+		}
+		return fn(ctx, lease)
+	}
 
-	err := s.runInMode(ctx, locker.WithMaxWait(0), fn)
+	err := s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
 	if s.waitUnset && s.mayRetry(err) && s.awaitQuarantine(ctx, locker, stderr, err) {
-		return s.runInMode(ctx, locker.WithMaxWait(0), fn)
+		return s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
 	}
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
@@ -42,34 +54,10 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	} else {
 		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
 	}
-	return s.retryLocked(ctx, locker, left, err, fn)
-}
-
-// maxLateness is how long after the end of -wait the command may still start.
-const maxLateness = time.Second
-
-// errLate ends a try that has got the lock too late.
-var errLate = errors.New("-wait has ended")
-
-// retryLocked repeats a try that has failed with err, while left is positive. It then makes a last
-// try, because the lock may have become free during the last pause. If it is over maxLateness
-// late, as after this process was paused, it returns the latest failure instead of calling fn.
-func (s execSettings) retryLocked(ctx context.Context, locker *redlock.Locker, left func() time.Duration, err error, fn lockedFunc) error {
-	isLate := func() bool { return left() < -maxLateness }
-	unlessLate := func(ctx context.Context, lease *redlock.Lease) error {
-		if isLate() && s.atLeast == 0 { // -at-least has recorded its start, so no other host would run the tick
-			return errLate
-		}
-		return fn(ctx, lease)
-	}
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
 	for n := 0; !isLate() && ctx.Err() == nil; n++ {
-		limit := left()
-		latest := s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
-		if errors.Is(latest, errLate) {
-			break
-		}
-		err = latest
+		limit := left() // the last try has none: the lock may have become free during the last sleep
+		err = s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
 		if limit <= 0 || !s.mayRetry(err) {
 			break
 		}
@@ -77,6 +65,9 @@ func (s execSettings) retryLocked(ctx context.Context, locker *redlock.Locker, l
 	}
 	return err
 }
+
+// maxLateness is how long after the end of -wait a try may begin, or a paused process may start the command.
+const maxLateness = time.Second
 
 // maxQuarantineWait limits how long exec waits for a quarantine without -wait. It is cron's shortest period.
 const maxQuarantineWait = time.Minute

@@ -58,40 +58,76 @@ func TestPausedExecSkipsJobThatRanMeanwhile(t *testing.T) {
 	}
 }
 
-// The pause falls between two tries, or just after a try has got the lock.
 func TestPausedExecStartsAtMostOneSecondLate(t *testing.T) {
 	for _, s := range []execSettings{{}, {atLeast: time.Minute}, {every: time.Minute}, {shared: true}} {
-		for _, underLock := range []bool{false, true} {
+		s.key, s.wait, s.verbose = "k", 3*time.Second, true
+		for when, lateStatus := range map[string]int{"in the first try": exitNoQuorum, "between tries": exitHeld, "in a retry": exitNoQuorum} {
 			for pause, inTime := range map[time.Duration]bool{3900 * time.Millisecond: true, 4100 * time.Millisecond: false} {
 				bubble.Test(t, func(t *testing.T) {
-					s.key, s.wait, s.verbose = "k", 3*time.Second, true
-					nodes := redlocktest.NewNodes(1)
-					lease, err := nodes.Locker(t, redlock.Config{}).TryAcquire(t.Context(), "k")
-					if err != nil {
-						t.Fatal(err)
-					}
-					mine := nodes.Locker(t, redlock.Config{Fair: s.shared, Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
-						if underLock && e.Key == "k" && e.Err == nil {
-							time.Sleep(pause)
-						}
-					}}})
-					stderr := pausingWriter(func() {
-						lease.Release(t.Context())
-						if !underLock {
-							time.Sleep(pause)
-						}
-					})
-					ran := false
-					err = s.runLocked(t.Context(), mine, stderr, func(context.Context, *redlock.Lease) error {
-						ran = true
-						return nil
-					})
-					ownsTick := underLock && s.atLeast > 0
-					if want := inTime || ownsTick; ran != want || (err == nil) != want || !want && exitStatus(err) != exitHeld {
-						t.Errorf("%+v, paused for %v, under the lock: %t: ran = %t, and got %v", s, pause, underLock, ran, err)
+					ran, err := runWithPause(t, s, when, pause)
+					if ran != inTime || (err == nil) != inTime || !inTime && exitStatus(err) != lateStatus {
+						t.Errorf("%+v, paused %s for %v: ran = %t, and got %v", s, when, pause, ran, err)
 					}
 				})
 			}
+		}
+	}
+}
+
+// runWithPause calls runLocked on a machine that is suspended between two tries, or else just after
+// a try has got the lock.
+func runWithPause(t *testing.T, s execSettings, when string, pause time.Duration) (ran bool, err error) {
+	nodes, machine := redlocktest.NewNodes(1), clock.NewSkewed(1)
+	lease, err := nodes.Locker(t, redlock.Config{BestEffort: true}).TryAcquire(t.Context(), s.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if when == "in the first try" {
+		lease.Release(t.Context())
+	}
+	trace := &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
+		if when != "between tries" && e.Key == s.key && e.Err == nil {
+			machine.Suspend(pause)
+		}
+	}}
+	stderr := pausingWriter(func() {
+		lease.Release(t.Context())
+		if when == "between tries" {
+			machine.Suspend(pause)
+		}
+	})
+	mine := nodes.Locker(t, redlock.Config{BestEffort: true, Fair: s.shared, Clock: machine, Trace: trace})
+	err = s.runLocked(t.Context(), mine, stderr, func(context.Context, *redlock.Lease) error {
+		ran = true
+		return nil
+	})
+	return ran, err
+}
+
+// Each read and write of a job's record waits for the slow node.
+func TestSlowNodeDoesNotMakeExecTooLate(t *testing.T) {
+	for _, s := range []execSettings{{atLeast: time.Minute}, {every: time.Minute}} {
+		for wait, held := range map[time.Duration]time.Duration{100 * time.Millisecond: 0, 10 * time.Second: 9 * time.Second} {
+			bubble.Test(t, func(t *testing.T) {
+				s.key, s.wait = "k", wait
+				nodes, begun := redlocktest.NewNodes(3), time.Now()
+				mine := nodes.Locker(t, redlock.Config{NodeTimeout: time.Second})
+				lease, err := nodes.Locker(t, redlock.Config{TTL: 20 * time.Second}).TryAcquire(t.Context(), "k")
+				if err != nil {
+					t.Fatal(err)
+				}
+				nodes[0].Slow(800 * time.Millisecond)
+				defer time.AfterFunc(held+time.Millisecond, func() { lease.Release(t.Context()) }).Stop()
+				err = s.runLocked(t.Context(), mine, io.Discard, func(context.Context, *redlock.Lease) error {
+					if late := time.Since(begun) - wait; s.every > 0 && late <= time.Second {
+						t.Errorf("-wait %v: the slow node made it only %v late", wait, late)
+					}
+					return nil
+				})
+				if err != nil {
+					t.Errorf("-at-least %v, -wait %v: %v", s.atLeast, wait, err)
+				}
+			})
 		}
 	}
 }
