@@ -46,6 +46,7 @@ func TestExecRefusesNodeAsKey(t *testing.T) {
 		"-nodes '[::1]:6379' '[::2]:7000'",
 		"-nodes localhost:7101 localhost:7102",
 		"-nodes localhost:7101 localhost:7201",
+		"-nodes localhost:7101 LOCALHOST:7201",
 		"-nodes redis-a:6379 redis-b:6379",
 		"-nodes node1:7001 node2:7002",
 		"-nodes redis://alpha beta:6379",

@@ -203,7 +203,7 @@ func ResemblesNode(key string, values []string) bool {
 	set, _ := ParseRemoteNodes(values) // invalid values have no node to resemble
 	hasSimilar := slices.ContainsFunc(set.URLs, func(nodeURL string) bool {
 		nodeHost, nodePort := splitHostPort(nodeURL)
-		return host == nodeHost || port == nodePort || port == nodePort+1
+		return strings.EqualFold(host, nodeHost) || port == nodePort || port == nodePort+1
 	})
 	return isURL || net.ParseIP(host) != nil || hasSimilar
 }
