@@ -67,9 +67,13 @@ func (c Copies) Without(ids []string) Copies {
 }
 
 // Next returns next, completed so that it can replace c. It does not shorten a hold that is in force.
+// Nor does a success that is recorded late hide a run that began after its own.
 func (c Copies) Next(next Record) Record {
 	latest := c.Latest()
 	next.Hold = max(next.Hold, latest.Hold-latest.Age)
+	if latest.Exists() {
+		next.Took = min(next.Took, latest.Age+latest.Took)
+	}
 	for _, r := range c {
 		next.Seq = max(next.Seq, r.Seq+1)
 	}

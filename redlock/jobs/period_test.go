@@ -106,3 +106,33 @@ func TestEnsureCountsFromEndOfSuccessWithoutDuration(t *testing.T) {
 		wantResult(t, c.ensureOnNewHost(t, succeed), "ran")
 	})
 }
+
+// A long run ends in an outage. Its host records the success only after another has run the job.
+func TestLateSuccessDoesNotHideLaterRun(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const period = 10 * time.Minute
+		c := newCluster(1)
+		late := c.host(t, redlock.Config{Backoff: func(int) time.Duration { return time.Minute }})
+		other := c.host(t, redlock.Config{})
+		var takeover sync.WaitGroup
+		var replaced string
+		err := jobs.Ensure(t.Context(), late.Locker, "job", period, func(context.Context, *redlock.Lease) error {
+			time.Sleep(period)
+			late.cutOff(true)
+			takeover.Go(func() {
+				wantResult(t, jobs.Ensure(t.Context(), other.Locker, "job", period, succeed), "ran")
+				replaced, _ = c[0].Get(successKey)
+				late.cutOff(false)
+			})
+			return nil
+		})
+		takeover.Wait()
+		if value, _ := c[0].Get(successKey); err != nil || value == replaced {
+			t.Fatalf("the late call returned %v, and left the record %q; want its own", err, value)
+		}
+		time.Sleep(time.Second)
+		if err := jobs.Ensure(t.Context(), other.Locker, "job", period, succeed); !errors.Is(err, jobs.ErrSkipped) {
+			t.Errorf("Ensure = %v: it has repeated the job", err)
+		}
+	})
+}
