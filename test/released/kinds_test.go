@@ -289,17 +289,9 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 		job := func(context.Context, *redlock.Lease) error { return ran }
 		once := func(hold time.Duration) error { return jobs.Once(t.Context(), locker, scene.Daily, hold, job) }
 		ensure := func(period time.Duration) error { return jobs.Ensure(guarded(t), locker, scene.Daily, period, job) }
-		age := func(record string, by time.Duration) {
-			for _, url := range urls {
-				node, key := newClient(t, url), scene.Prefix+scene.Daily+":quorumlock:"+record
-				if ok, err := node.PExpire(t.Context(), key, node.PTTL(t.Context(), key).Val()-by).Result(); !ok {
-					t.Fatalf("aging %s: %v", key, err)
-				}
-			}
-		}
 		expireKeys(t, urls, scene.Daily+":hold")
-		age("start", 23*time.Hour)
-		age("success", 11*time.Hour)
+		ageRecord(t, urls, "start", 23*time.Hour)
+		ageRecord(t, urls, "success", 11*time.Hour)
 		for name, err := range map[string]error{"Once": once(scene.Day), "Ensure": ensure(13 * time.Hour)} {
 			if !errors.Is(err, jobs.ErrSkipped) || !strings.Contains(err.Error(), scene.Holder) {
 				t.Fatalf("%s = %v, want a skip that names %q", name, err, scene.Holder)
@@ -308,7 +300,7 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 		if err := once(time.Second); !errors.Is(err, redlock.ErrInvalid) {
 			t.Errorf("Once with a shorter hold than the stored one = %v, want %v", err, redlock.ErrInvalid)
 		}
-		age("start", 90*time.Minute)
+		ageRecord(t, urls, "start", 90*time.Minute)
 		if err := once(time.Second); !errors.Is(err, ran) {
 			t.Errorf("Once after the stored hold = %v, want the job's error", err)
 		}
@@ -318,18 +310,31 @@ func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
 	})
 }
 
-// The stored success has just ended, so only its duration can make the job due.
+// Only its age and its duration together make the job due.
 func TestStoredSuccessCountsFromItsStart(t *testing.T) {
 	redisproc.Require(t)
 	t.Parallel()
 	forEachSince(t, firstFormat["duration"], func(t *testing.T, format past.Format) {
-		urls := startNodes(t, 3)
+		urls := restoreKind(t, format, "job", startNodes(t, 3))
 		mark(t, urls, scene.Prefix)
-		locker := dial(t, restoreKind(t, format, "job", urls), scene.LockConfig("current"))
-		if err := jobs.Ensure(guarded(t), locker, scene.Daily, scene.JobTime, func(context.Context, *redlock.Lease) error { return nil }); err != nil {
-			t.Errorf("Ensure with the stored run's duration as its period = %v, want a run", err)
+		locker := dial(t, urls, scene.LockConfig("current"))
+		ageRecord(t, urls, "success", scene.JobTime)
+		err := jobs.Ensure(guarded(t), locker, scene.Daily, scene.JobTime*3/2, func(context.Context, *redlock.Lease) error { return nil })
+		if err != nil {
+			t.Errorf("Ensure = %v, want a run", err)
 		}
 	})
+}
+
+// ageRecord makes the stored job's record of a start or success older.
+func ageRecord(t *testing.T, urls []string, record string, by time.Duration) {
+	t.Helper()
+	for _, url := range urls {
+		node, key := newClient(t, url), scene.Prefix+scene.Daily+":quorumlock:"+record
+		if ok, err := node.PExpire(t.Context(), key, node.PTTL(t.Context(), key).Val()-by).Result(); !ok {
+			t.Fatalf("aging %s: %v", key, err)
+		}
+	}
 }
 
 func TestStoredKeysWithBracesKeepCountersAndQueues(t *testing.T) {
