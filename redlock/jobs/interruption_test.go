@@ -79,7 +79,7 @@ func TestLimitStartsWithEachRun(t *testing.T) {
 		h := newCluster(3).host(t, redlock.Config{})
 		job := jobs.WithLimit(time.Minute, sleepFor(59*time.Second))
 		for range 2 {
-			time.Sleep(day)
+			time.Sleep(time.Hour)
 			if err := jobs.Ensure(t.Context(), h.Locker, "job", time.Hour, job); err != nil {
 				t.Error(err)
 			}

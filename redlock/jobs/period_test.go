@@ -22,6 +22,9 @@ func (c cluster) ensureOnNewHost(t *testing.T, job work) error {
 }
 
 func TestEnsureSucceedsOnEveryDay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, interval := range map[string]time.Duration{"every ten minutes": 10 * time.Minute, "daily": day} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
