@@ -25,13 +25,16 @@ func WithLimit(limit time.Duration, fn func(ctx context.Context, lease *redlock.
 		timeout := fmt.Errorf("reached its time limit of %v%.0w", limit, context.DeadlineExceeded)
 		ctx, cancel := context.WithTimeoutCause(ctx, limit, timeout)
 		defer cancel()
+		logged := make(chan struct{})
 		context.AfterFunc(ctx, func() {
+			defer close(logged)
 			if context.Cause(ctx) == timeout {
 				slog.ErrorContext(ctx, "job timed out", "key", lease.Key(), "limit", limit)
 			}
 		})
 		err := fn(ctx, lease)
 		if context.Cause(ctx) == timeout {
+			<-logged
 			return addInterruption(ctx, err)
 		}
 		return err
