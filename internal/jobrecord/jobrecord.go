@@ -13,9 +13,11 @@ package jobrecord
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // The range of a hold or period, and how long a record outlasts it.
@@ -81,19 +83,63 @@ func (r Record) Format(ttl time.Duration) string {
 	return fmt.Sprintf("%s %d %s %s %d %d %d %s", header, r.Seq, r.ID, after, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
 }
 
-// The lengths of the numbers rule out overflows.
-var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (?:(\d{1,12})ms|(\w{0,64})) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
+// The most characters in a record's fields. Those of the numbers rule out overflows.
+const (
+	maxSeqDigits    = 18
+	maxMillisDigits = 12
+	maxIDLen        = 64
+	maxNameLen      = 128
+)
 
 // Parse decodes the value of a key whose remaining TTL is ttl. It reports false if the
 // value is not a record.
 func Parse(value string, ttl time.Duration) (Record, bool) {
-	m := format.FindStringSubmatch(value)
-	if m == nil {
+	rest, hasHeader := strings.CutPrefix(value, header+" ")
+	if !hasHeader {
 		return Record{}, false
 	}
-	seq, _ := strconv.ParseInt(m[1], 10, 64)
-	took, _ := time.ParseDuration(m[3] + "ms") // zero if absent
-	hold, _ := time.ParseDuration(m[5] + "ms")
-	life, _ := time.ParseDuration(m[6] + "ms")
-	return Record{Seq: seq, ID: m[2], Took: took, After: m[4], Hold: hold, Age: max(0, life-ttl), Final: m[7] == "1", Name: m[8]}, true
+	fields := strings.SplitN(rest, " ", 7)
+	if len(fields) < 7 {
+		return Record{}, false
+	}
+	id, after, final, name := fields[1], fields[2], fields[5], fields[6]
+	seq, seqOK := parseNumber(fields[0], maxSeqDigits)
+	hold, holdOK := parseMillis(fields[3])
+	life, lifeOK := parseMillis(fields[4])
+	numbersOK := seqOK && holdOK && lifeOK
+	finalOK := final == "0" || final == "1"
+	idsOK := id != "" && fitsID(id) && fitsID(after)
+	if !numbersOK || !finalOK || !idsOK || !fitsName(name) {
+		return Record{}, false
+	}
+	r := Record{Seq: seq, ID: id, After: after, Hold: hold, Age: max(0, life-ttl), Final: final == "1", Name: name}
+	millis, hasUnit := strings.CutSuffix(after, "ms")
+	if took, ok := parseMillis(millis); hasUnit && ok {
+		r.Took, r.After = took, ""
+	}
+	return r, true
+}
+
+// parseNumber decodes an unsigned decimal number of at most maxDigits.
+func parseNumber(field string, maxDigits int) (int64, bool) {
+	n, err := strconv.ParseUint(field, 10, 63)
+	return int64(n), err == nil && len(field) <= maxDigits
+}
+
+// parseMillis decodes a number of milliseconds.
+func parseMillis(field string) (time.Duration, bool) {
+	n, ok := parseNumber(field, maxMillisDigits)
+	return time.Duration(n) * time.Millisecond, ok
+}
+
+// fitsID reports whether field is empty or can be an ID.
+func fitsID(field string) bool {
+	const alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz"
+	return len(field) <= maxIDLen && strings.TrimLeft(field, alphabet) == ""
+}
+
+// fitsName reports whether field is short, and safe to print.
+func fitsName(field string) bool {
+	isControl := func(r rune) bool { return unicode.Is(unicode.C, r) }
+	return utf8.RuneCountInString(field) <= maxNameLen && !strings.ContainsFunc(field, isControl)
 }

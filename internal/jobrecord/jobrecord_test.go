@@ -1,6 +1,9 @@
 package jobrecord
 
 import (
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -34,6 +37,33 @@ func FuzzParse(f *testing.F) {
 			if again, _ := Parse(r.Format(ttl), ttl); again != r || r.Age < 0 || r.Hold < 0 {
 				t.Errorf("%q gives %+v, and then %+v", value, r, again)
 			}
+		}
+	})
+}
+
+// FuzzParseAcceptsStoredGrammar compares Parse with the grammar that all releases must share. Its
+// seeds put each kind of text in each field.
+func FuzzParseAcceptsStoredGrammar(f *testing.F) {
+	grammar := regexp.MustCompile(`^quorumlock:job1 (\d{1,18}) (\w{1,64}) (?:(\d{1,12})ms|(\w{0,64})) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
+	texts := []string{"", " ", "0", "01", "2", "+1", "-1", "1_0", "a_Z", "a-b", "ms", "0ms", "5ms", "1000000000000ms", "a b", "a\n", "ü", "\u200b", "\u0378", "\xff"}
+	for _, n := range []int{12, 13, 18, 19, 64, 65, 128, 129} {
+		texts = append(texts, strings.Repeat("9", n), strings.Repeat("0", n), strings.Repeat("ü", n))
+	}
+	valid := strings.Fields("quorumlock:job1 7 ABC XY 20000 3620000 1 shop")
+	for i := range valid {
+		f.Add(strings.Join(valid[:i], " "))
+		for _, text := range texts {
+			f.Add(strings.Join(slices.Concat(valid[:i], []string{text}, valid[i+1:]), " "))
+		}
+	}
+	f.Fuzz(func(t *testing.T, value string) {
+		got, ok := Parse(value, 0)
+		want := grammar.FindStringSubmatch(value)
+		if ok != (want != nil) {
+			t.Fatalf("Parse(%q) reports %t", value, ok)
+		}
+		if ok && !slices.Equal([]string{got.ID, got.After, got.Name}, []string{want[2], want[4], want[8]}) {
+			t.Errorf("Parse(%q) = %+v", value, got)
 		}
 	})
 }
