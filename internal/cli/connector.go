@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/replylimit"
 )
 
 // A Connector finds the servers of nodes for a command that does not go through a
@@ -95,14 +96,30 @@ func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*red
 	return masters, nil
 }
 
-// NewClient returns a client that does not retry and obeys context deadlines. It uses
-// RESP2 unless opts has a protocol, and does not modify opts.
+// NewClient returns a client that does not retry and obeys context deadlines. It rejects replies that
+// could exhaust memory, uses RESP2 unless opts has a protocol, and does not modify opts.
 func NewClient(opts *redis.Options) *redis.Client {
 	o := *opts
 	o.ContextTimeoutEnabled, o.MaxRetries, o.DialerRetries = true, -1, 1
 	o.Protocol = cmp.Or(o.Protocol, 2) // HELLO 3 breaks a connection that all clients of Codis share
+	o.DialTimeout = cmp.Or(o.DialTimeout, defaultDialTimeout)
+	dial := o.Dialer
+	if dial == nil {
+		dial = redis.NewDialer(&o)
+	}
+	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return replylimit.WrapConn(conn, maxReplyBytes), nil
+	}
 	return redis.NewClient(&o)
 }
+
+// maxReplyBytes limits the replies to one command or pipeline. If GETRANGE is denied, commands read
+// whole values, and one of the application's may have 512 MiB.
+const maxReplyBytes = 1 << 30
 
 // lookupTimeout limits the search for the masters of a Sentinel group or Cluster.
 const lookupTimeout = 10 * time.Second

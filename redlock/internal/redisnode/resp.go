@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/replylimit"
 )
 
 // This file implements the subset of RESP2 and RESP3 that lock operations need.
@@ -85,8 +86,8 @@ var errNotRESP = errors.New("reply is not valid Redis protocol (RESP)")
 // Size limits for replies.
 const (
 	longestText = 512 << 20 // the largest string that Redis accepts
-	longestLine = 1 << 16   // longer than any line that Redis sends
-	longestList = 1 << 16   // more elements than any batch has
+	longestLine = replylimit.MaxLine
+	longestList = 1 << 16 // more elements than any batch has
 )
 
 // A respReader decodes replies from a node.
