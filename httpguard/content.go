@@ -70,7 +70,7 @@ func (n *normalization) run(contentType, encoding string, body []byte) (content,
 
 // normalizeContent normalizes a request body, a decompressed body or one multipart part.
 func (n *normalization) normalizeContent(contentType, encoding string, body []byte) (content, error) {
-	kind, parameters, err := mime.ParseMediaType(contentType)
+	kind, parameters, err := parseMediaType(contentType)
 	// badParams is true for a type such as "application/json; utf-8". Legacy
 	// fingerprints treat such a request as having no media type.
 	badParams := errors.Is(err, mime.ErrInvalidMediaParameter)
@@ -152,7 +152,7 @@ func (n *normalization) normalizeDecompressed(contentType string, plain []byte) 
 
 // mediaType returns contentType without its parameters, or "" if it is malformed.
 func mediaType(contentType string) string {
-	media, _, err := mime.ParseMediaType(contentType)
+	media, _, err := parseMediaType(contentType)
 	if err != nil {
 		return ""
 	}

@@ -59,7 +59,9 @@ func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byt
 		}
 	}
 	representation := "bytes"
-	if part.FileName() == "" {
+	// Part.FileName would parse the header without a limit on its parameters.
+	_, disposition, _ := parseMediaType(part.Header.Get("Content-Disposition"))
+	if disposition["filename"] == "" {
 		c, err := n.normalizeContent(part.Header.Get("Content-Type"), "", body)
 		if err == nil {
 			body, representation = n.scheme.Text(c.text), c.representation
@@ -79,7 +81,7 @@ func (n normalizer) normalizePartHeader(name, value string) (canonical string, s
 		value = strings.ToLower(value)
 		return value, value != "binary" && value != "8bit" && value != "7bit"
 	case "Content-Type", "Content-Disposition":
-		kind, parameters, err := mime.ParseMediaType(value)
+		kind, parameters, err := parseMediaType(value)
 		if err != nil {
 			return value, true
 		}
