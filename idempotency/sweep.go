@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // A SweepReport counts the records processed by [Guard.Sweep], by outcome. For
@@ -81,24 +80,16 @@ func listError(ctx context.Context, err error) error {
 // listDue returns up to limit records that are eligible for takeover, longest
 // overdue first, so that unresolvable records do not starve the others.
 func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
-	due := make([]Record, 0, min(limit, 1024))
+	due := oldestRecords{limit: limit}
 	for record, err := range lister.List(ctx, Filter{Due: true}) {
 		if err != nil {
-			return due, err
+			return nil, err
 		}
-		if record.isWindowed() {
-			continue
+		if !record.isWindowed() {
+			due.add(record)
 		}
-		at, _ := slices.BinarySearchFunc(due, record, func(a, b Record) int { return a.LeaseUntil.Compare(b.LeaseUntil) })
-		if at == limit {
-			continue
-		}
-		if len(due) == limit {
-			due = due[:limit-1]
-		}
-		due = slices.Insert(due, at, record)
 	}
-	return due, nil
+	return due.sorted(), nil
 }
 
 // errNotExecuted is returned by the Func that Sweep passes to Do in place of the operation.
