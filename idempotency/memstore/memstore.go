@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -18,13 +19,15 @@ import (
 
 // A Store is an in-memory implementation of [idempotency.Store],
 // [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
-// use. Expired records are evicted incrementally during claims.
+// use. Expired records are evicted incrementally during claims, up to 1,000
+// in each, and their memory is freed.
 type Store struct {
 	clock clock.Clock
 	begun clock.Instant // when the Store was created
 
-	mu      sync.Mutex // guards records
+	mu      sync.Mutex // guards records and peak
 	records map[idempotency.Key]*record
+	peak    int // the largest size of the current map that a claim has seen
 }
 
 // record adds the store's private fields to an idempotency.Record.
@@ -58,19 +61,34 @@ func (s *Store) lookup(k idempotency.Key, now time.Time) *record {
 	return r
 }
 
-// evictionSampleSize is the number of records that each claim checks for expiry. A
-// claim adds at most one record, so eviction outpaces growth.
-const evictionSampleSize = 4
+const (
+	// evictionSampleSize is the number of unexpired records at which a claim stops looking for
+	// expired ones. A claim adds at most one record, so eviction outpaces growth.
+	evictionSampleSize = 4
 
-// evictExpired checks up to evictionSampleSize arbitrary records, and deletes the expired ones.
+	// maxEvictions limits the records that one claim evicts, so that no caller pays for a whole burst.
+	maxEvictions = 1000
+)
+
+// evictExpired checks arbitrary records, and deletes the expired ones. The more of them
+// have expired, the more it checks. It requires s.mu.
 func (s *Store) evictExpired(now time.Time) {
-	n := 0
+	s.peak = max(s.peak, len(s.records))
+	var live, evicted int
 	for k := range s.records {
-		n++
-		if n > evictionSampleSize {
-			return
+		if s.lookup(k, now) == nil {
+			evicted++
+		} else {
+			live++
 		}
-		s.lookup(k, now)
+		if live == evictionSampleSize || evicted == maxEvictions {
+			break
+		}
+	}
+	// A map never shrinks, and iterating over it scans its empty slots too. maps.Clone would copy them.
+	if len(s.records) < s.peak/4 {
+		s.records = maps.Collect(maps.All(s.records))
+		s.peak = len(s.records)
 	}
 }
 

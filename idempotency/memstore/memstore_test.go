@@ -3,6 +3,7 @@ package memstore
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -70,6 +71,44 @@ func TestClaimEvictsExpiredRecords(t *testing.T) {
 		}
 		if n := len(s.records); n > many*11/10 {
 			t.Errorf("got %d records, want at most 10%% more than the %d unexpired ones", n, many)
+		}
+	})
+}
+
+func heapBytes() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// A claim scans the map's empty slots, so a small map also means a fast claim.
+func TestFewClaimsFreeExpiredBurst(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const burst, later = 30_000, 300
+		s := New(clock.NewSkewed(1))
+		claim := func(i int) {
+			if _, err := s.Claim(t.Context(), request(fmt.Sprint(i), time.Second, time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before := heapBytes()
+		for i := range burst {
+			claim(i)
+		}
+		time.Sleep(time.Hour)
+		claim(burst)
+		if evicted := burst + 1 - len(s.records); evicted > 1000 {
+			t.Errorf("one claim evicted %d records, want at most 1,000", evicted)
+		}
+		for i := range later {
+			claim(burst + i)
+		}
+		if grown := heapBytes() - before; grown > 512<<10 {
+			t.Errorf("%d records keep %d bytes, want at most 512 KiB", len(s.records), grown)
+		}
+		if n := len(s.listMatching(idempotency.Filter{})); n != later {
+			t.Errorf("%d unexpired records, want %d", n, later)
 		}
 	})
 }
