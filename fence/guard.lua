@@ -6,6 +6,9 @@
 -- error "NOFENCE <reason>" if the stored token or ARGV[1] is invalid or if KEYS[1]
 -- is missing on a server that reports that it can evict the key, and otherwise the
 -- result of the appended script.
+-- If ARGV[1] is valid, these errors end with "(quorumlock guard: token <ARGV[1]> is
+-- stale)" or "... is unchecked)". Only that ending shows that the appended script
+-- did not run, because its own errors may have any code.
 -- An equal token belongs to the same lease, so the check is safe to run twice.
 do
   -- Require digits: tonumber also accepts 'nan', which would never be stale.
@@ -26,6 +29,9 @@ do
     local info = redis.pcall('INFO', 'memory')
     return type(info) == 'string' and not string.find(info, '\nmaxmemory:0') and string.match(info, '\nmaxmemory_policy:(allkeys%S*)')
   end
+  local function refuse(text, verdict)
+    return redis.error_reply(text .. ' (quorumlock guard: token ' .. ARGV[1] .. ' is ' .. verdict .. ')')
+  end
   local comes = fence(ARGV[1])
   local stored = redis.call('GET', KEYS[1])
   local last = fence(stored or '0')
@@ -33,12 +39,12 @@ do
   if not comes or comes == 0 then
     return redis.error_reply('NOFENCE ARGV[1] is not a valid fencing token')
   elseif not last then
-    return redis.error_reply('NOFENCE KEYS[1] does not contain a valid fencing token')
+    return refuse('NOFENCE KEYS[1] does not contain a valid fencing token', 'unchecked')
   elseif policy then
-    return redis.error_reply('NOFENCE KEYS[1] is missing, and may have been evicted (maxmemory-policy ' .. policy ..
-      '): set maxmemory-policy to noeviction or a volatile policy')
+    return refuse('NOFENCE KEYS[1] is missing, and may have been evicted (maxmemory-policy ' .. policy ..
+      '): set maxmemory-policy to noeviction or a volatile policy', 'unchecked')
   elseif comes < last then
-    return redis.error_reply('STALEFENCE ' .. string.format('%.0f', last))
+    return refuse('STALEFENCE ' .. string.format('%.0f', last), 'stale')
   end
   -- Store the original string: a number might be formatted as 1.8e+15.
   redis.call('SET', KEYS[1], ARGV[1])

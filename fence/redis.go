@@ -11,11 +11,17 @@ import (
 //go:embed guard.lua
 var guard string
 
-// The error codes of guard.lua.
+// The verdicts with which guard.lua refuses a fencing token.
 const (
-	staleReply   = "STALEFENCE" // the token is stale
-	unknownReply = "NOFENCE"    // the highest token is unknown
+	staleVerdict     = "stale"     // a higher token is stored
+	uncheckedVerdict = "unchecked" // the highest token is unknown
 )
+
+// hasVerdict reports whether err is guard.lua's refusal of t with the given verdict. The text that it
+// looks for names t, so it occurs neither in the script's source nor in another token's refusal.
+func hasVerdict(err error, t Token, verdict string) bool {
+	return err != nil && strings.Contains(err.Error(), "(quorumlock guard: token "+t.String()+" is "+verdict+")")
+}
 
 // Redis protects data in Redis or Valkey from writes with stale fencing tokens.
 // It is a function, supplied by the caller, that runs a Lua script on the
@@ -62,7 +68,8 @@ func (r Redis) Claim(ctx context.Context, key string, t Token) error {
 // returns the script's result as returned by r. If key holds a higher token,
 // Run changes nothing and returns an error wrapping [ErrStale]. If key holds a
 // value that is not a fencing token, or may have been evicted, Run changes nothing
-// and returns an error wrapping the server's.
+// and returns an error wrapping the server's. If script itself fails, Run returns
+// r's error unchanged, whatever its code; script may have written before failing.
 //
 // KEYS[1] is key and ARGV[1] is t, so the script's keys start at KEYS[2] and
 // its args at ARGV[2]. For example, this script sets a string:
@@ -90,10 +97,10 @@ func (r Redis) Run(ctx context.Context, key string, t Token, script string, keys
 		return nil, err
 	}
 	reply, err := r(ctx, whole, append([]string{key}, keys...), append([]any{t.String()}, args...)...)
-	if err != nil && strings.Contains(err.Error(), staleReply) {
+	if hasVerdict(err, t, staleVerdict) {
 		return nil, fmt.Errorf("%w: write to %q with token %s: %w", ErrStale, key, t, err)
 	}
-	if err != nil && strings.Contains(err.Error(), unknownReply) {
+	if hasVerdict(err, t, uncheckedVerdict) {
 		return nil, fmt.Errorf("fence: write to %q with token %s: %w", key, t, err)
 	}
 	return reply, err

@@ -3,6 +3,7 @@ package fence_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -334,6 +335,40 @@ func TestRedisRunReturnsScriptResult(t *testing.T) {
 	_, err = guard.Run(t.Context(), stockFence, 42, "return redis.error_reply('SOLDOUT')", nil)
 	if err == nil || errors.Is(err, fence.ErrStale) || !strings.Contains(err.Error(), "SOLDOUT") {
 		t.Errorf("got %v, want the script's SOLDOUT error", err)
+	}
+}
+
+func TestRedisTellsScriptErrorsFromRefusals(t *testing.T) {
+	client, plain := guarded(t)
+	var last error // the wrapper's latest error
+	guard := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+		reply, err := plain(ctx, script, keys, args...)
+		if err != nil {
+			last = fmt.Errorf("eval %s with %v: %v: giving up", script, args, err)
+			return nil, last
+		}
+		return reply, nil
+	})
+	if err := guard.Claim(t.Context(), stockFence, 42); err != nil {
+		t.Fatal(err)
+	}
+	refusal := guard.Claim(t.Context(), stockFence, 41)
+	if !errors.Is(refusal, fence.ErrStale) || !strings.Contains(refusal.Error(), "STALEFENCE 42") {
+		t.Fatalf("got %v, want ErrStale with the highest token", refusal)
+	}
+	for _, fail := range []string{"error(ARGV[2])", "return redis.error_reply(ARGV[2])"} {
+		for _, text := range []string{"STALEFENCE", "STALEFENCE 43", "NOFENCE reason", refusal.Error()} {
+			do(t, client, "del", stock)
+			_, err := guard.Run(t.Context(), stockFence, 42, "redis.call('SET', KEYS[2], 'written') "+fail, []string{stock}, text)
+			if err != last {
+				t.Errorf("%s with %.20q: got %.60v, want the script's own error", fail, text, err)
+			}
+			holds(t, client, stock, "written")
+		}
+	}
+	do(t, client, "set", stockFence, "gone")
+	if err := guard.Claim(t.Context(), stockFence, 42); !errors.Is(err, last) || errors.Is(err, fence.ErrStale) {
+		t.Errorf("without a valid highest token: got %.60v, want the server's error", err)
 	}
 }
 
