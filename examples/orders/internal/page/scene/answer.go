@@ -128,7 +128,7 @@ func (s Settings) Link() string {
 }
 
 // fromLink parses the output of Settings.Link. Omitted settings keep their
-// defaults.
+// defaults, as do those that are NaN, infinite or huge.
 func fromLink(link string) (Settings, *WrongError) {
 	s := Default()
 	values, err := url.ParseQuery(link)
@@ -151,9 +151,12 @@ func fromLink(link string) (Settings, *WrongError) {
 		case "down":
 			for _, text := range all {
 				var d Down
-				if _, err = fmt.Sscanf(text, "%d:%g:%g", &d.Node, &d.At, &d.Back); err == nil {
-					s.Down = append(s.Down, d)
+				_, scanErr := fmt.Sscanf(text, "%d:%g:%g", &d.Node, &d.At, &d.Back)
+				if scanErr != nil || !isTime(d.At) || !isTime(d.Back) {
+					err = strconv.ErrSyntax
+					continue
 				}
+				s.Down = append(s.Down, d)
 			}
 		default:
 			i := slices.IndexFunc(s.dials()[:5], func(d dial) bool { return d.name == name })
@@ -162,8 +165,10 @@ func fromLink(link string) (Settings, *WrongError) {
 				continue
 			}
 			var f float64
-			if f, err = strconv.ParseFloat(value, 64); err == nil && !math.IsNaN(f) {
+			if f, err = strconv.ParseFloat(value, 64); err == nil && isTime(f) {
 				*s.dials()[i].is = f
+			} else if !math.IsNaN(f) {
+				err = strconv.ErrSyntax
 			}
 		}
 		if err != nil {
@@ -172,3 +177,7 @@ func fromLink(link string) (Settings, *WrongError) {
 	}
 	return s, wrong
 }
+
+// isTime reports whether a link's number of seconds is worth clamping to its
+// range. It is false for NaN, infinities and magnitudes of a million or more.
+func isTime(seconds float64) bool { return math.Abs(seconds) < 1e6 }

@@ -154,6 +154,32 @@ func TestLinkParsing(t *testing.T) {
 	}
 }
 
+func TestLinkWithAbsurdNumberShowsDefaultScene(t *testing.T) {
+	for _, field := range []string{
+		"down=1:%s:0", "down=1:1:%s", "down=%s:1:2", "nodes=%s", "lease=%s", "pause=%s", "pauseFor=%s", "work=%s", "comes=%s",
+	} {
+		for _, number := range []string{"NaN", "Inf", "-Inf", "1e300", "-1e300", "1e999", "9223372036854775807"} {
+			link := fmt.Sprintf(field, number)
+			if a := (&Ask{Link: link}).answer(t); a.Scene == nil || a.Scene.Link != Default().Link() {
+				t.Errorf("%s does not show the default scene: %v", link, a.Wrong)
+			}
+		}
+	}
+}
+
+func TestCorrectedRestartDoesNotPrecedeCrash(t *testing.T) {
+	for _, down := range []Down{{1, -5, -1}, {1, -1e300, -1e299}, {1, 1e300, 5}, {1, 1, 1e300}} {
+		s := Default()
+		s.Down = []Down{down}
+		a := (&Ask{Settings: &s}).answer(t)
+		if a.Scene == nil {
+			t.Errorf("%v: %v", down, a.Wrong)
+		} else if got := a.Scene.Settings.Down[0]; got.Back < got.At {
+			t.Errorf("%v became %v", down, got)
+		}
+	}
+}
+
 func TestDrawnQuarantineMatchesLibrary(t *testing.T) {
 	for i, lease := range []float64{0.3, 1, 2.5, 3, 6, 0.3, 1, 2.5, 3, 10} {
 		s := Default()

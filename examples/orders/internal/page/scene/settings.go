@@ -105,7 +105,8 @@ func (s Settings) right() (Settings, *WrongError) {
 		down = append(down, d)
 	}
 	s.Down = append([]Down{}, down...)
-	for _, d := range s.dials() {
+	for i := range s.dials() {
+		d := s.dials()[i] // a restart's range depends on the corrected time of the crash
 		near := math.Round(min(max(*d.is, d.least), d.most)*10) / 10
 		if math.Abs(*d.is-near) > 1e-6 {
 			refuse(d.name, "%g to %g s, in steps of 0.1", math.Round(d.least*10)/10, d.most)
