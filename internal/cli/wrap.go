@@ -10,6 +10,9 @@ import (
 // LineWidth is the column at which text is wrapped.
 const LineWidth = 100
 
+// maxIndent limits the indentation of continuation lines, so that they have room for text.
+const maxIndent = LineWidth / 2
+
 // narrowSpace is the narrow no-break space used as a thousands separator.
 const narrowSpace = "\u202f"
 
@@ -46,25 +49,28 @@ func (f wrapWriter) Write(p []byte) (int, error) {
 
 // Wrap breaks line at spaces to fit LineWidth and indents continuation lines by two
 // more spaces. Table rows, recognized by consecutive spaces, are not wrapped. Neither
-// is an ACL command, which users paste.
+// is an ACL command, which users paste. A word is never split.
 func Wrap(line string) string {
 	if text := strings.TrimSpace(line); strings.Contains(text, "  ") || strings.HasPrefix(text, "ACL SETUSER ") {
 		return line
 	}
-	indent := strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))+2)
+	text := strings.TrimLeft(line, " ")
+	column := len(line) - len(text)
+	indent := strings.Repeat(" ", min(column+2, maxIndent))
 	var b strings.Builder
-	for utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > LineWidth {
-		fits := string([]rune(line)[:LineWidth+1])
-		at := strings.LastIndexByte(fits, ' ')
-		if at < len(indent) { // never split a long word
-			next := strings.IndexByte(line[len(fits):], ' ')
-			if next < 0 {
-				break
-			}
-			at = len(fits) + next
+	b.WriteString(line[:column])
+	for i, word := range strings.Split(text, " ") {
+		width := utf8.RuneCountInString(strings.TrimSuffix(word, "\n"))
+		overflows := width > 0 && column+1+width > LineWidth
+		if i > 0 && overflows {
+			b.WriteString("\n" + indent)
+			column = len(indent)
+		} else if i > 0 {
+			b.WriteByte(' ')
+			column++
 		}
-		b.WriteString(strings.TrimRight(line[:at], " ") + "\n")
-		line = indent + strings.TrimLeft(line[at:], " ")
+		b.WriteString(word)
+		column += width
 	}
-	return b.String() + line
+	return b.String()
 }

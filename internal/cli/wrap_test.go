@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -32,5 +33,34 @@ func TestWrapWriterKeepsRowsAndReplacesControlCharacters(t *testing.T) {
 	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrowSpace+"600 s, \x1b[2J\r\u202e\n")
 	if want := row + "clock +3" + narrowSpace + "600 s, ?[2J??\n"; b.String() != want {
 		t.Errorf("%q, want %q", b.String(), want)
+	}
+}
+
+func TestWrapFillsLines(t *testing.T) {
+	full, deep := strings.Repeat("ä", LineWidth-2)+" a", strings.Repeat(" ", LineWidth+1)
+	for line, want := range map[string]string{
+		"":            "",
+		full + "\n":   full + "\n",
+		full + " ":    full + " ",
+		full + " b c": full + "\n  b c",
+		deep:          deep,
+		deep + "a b":  deep + "a\n" + deep[:maxIndent] + "b",
+	} {
+		if got := Wrap(line); got != want {
+			t.Errorf("Wrap(%q) = %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestWrapAllocatesInProportionToLine(t *testing.T) {
+	for _, indent := range []int{0, LineWidth - 4} {
+		line := strings.Repeat(" ", indent) + strings.Repeat("word ", 4000)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		Wrap(line)
+		runtime.ReadMemStats(&after)
+		if n := after.TotalAlloc - before.TotalAlloc; n > 50*uint64(len(line)) {
+			t.Errorf("indented by %d: allocated %d bytes for a line of %d", indent, n, len(line))
+		}
 	}
 }
