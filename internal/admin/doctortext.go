@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -33,7 +32,7 @@ func (d diagnosis) text(title string) string {
 
 // writeNodes writes a table with a row for each node.
 func (d diagnosis) writeNodes(out io.Writer) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	w := new(table)
 	fmt.Fprintln(w, "  node\tserver\trole\tvotes\tup\tdurable\tmemory\trtt\tclock")
 	for _, n := range d.Nodes {
 		row := nodeRow(n)
@@ -42,7 +41,7 @@ func (d diagnosis) writeNodes(out io.Writer) {
 		}
 		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
 	}
-	w.Flush()
+	w.print(out)
 }
 
 // nodeRow returns the cells of n's row in the table of nodes that the doctor command prints.

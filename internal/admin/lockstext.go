@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -15,12 +14,12 @@ import (
 func (l lockList) text() string {
 	var b strings.Builder
 	if len(l.Locks) > 0 {
-		w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+		w := new(table)
 		fmt.Fprintln(w, "key\theld by\tfor\tvotes")
 		for _, f := range l.Locks {
 			l.writeRows(w, f)
 		}
-		w.Flush()
+		w.print(&b)
 	}
 	if len(l.Locks) > 0 && len(l.Jobs) > 0 {
 		b.WriteByte('\n')
@@ -66,8 +65,8 @@ func (l lockList) writeJobs(out io.Writer) {
 	if len(l.Jobs) == 0 {
 		return
 	}
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	defer w.Flush()
+	w := new(table)
+	defer w.print(out)
 	fmt.Fprintln(w, "job\tlast\tago\tby\thold or period\tcopies")
 	row := func(key, event string, r *foundRecord) {
 		if r == nil {
