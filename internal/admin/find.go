@@ -84,14 +84,16 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 		l.addLock(*f)
 	}
 	l.hideReservationsIfHeld()
-	slices.SortFunc(l.Locks, func(a, b foundLock) int {
-		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder), int(a.kind-b.kind))
-	})
-	for key, waiters := range queues {
-		l.addWaiters(key, waiters)
-	}
+	slices.SortFunc(l.Locks, compareLocks)
+	l.addWaiters(queues)
+	slices.SortFunc(l.Locks, compareLocks)
 	l.addJobs(records)
 	return l
+}
+
+// compareLocks orders entries by key, then by most votes.
+func compareLocks(a, b foundLock) int {
+	return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder), int(a.kind-b.kind))
 }
 
 // newFoundLock returns an entry for the key and value of k, with no copies counted yet.

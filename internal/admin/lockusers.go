@@ -91,17 +91,21 @@ func (s waiterSet) add(node int, k storedKey) {
 	}
 }
 
-// addWaiters adds the waiters to the first entry for key in the sorted list. It inserts
-// an entry if there is none.
-func (l *lockList) addWaiters(key string, s waiterSet) {
-	if len(s) == 0 {
-		return
+// addWaiters adds each queue's waiters to the first entry for its lock in the sorted list. If there
+// is none, it appends one, so the caller must sort again: inserting them would take quadratic time.
+func (l *lockList) addWaiters(queues map[string]waiterSet) {
+	sorted := len(l.Locks)
+	for key, s := range queues {
+		if len(s) == 0 {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(l.Locks[:sorted], key, func(f foundLock, key string) int { return strings.Compare(f.Key, key) })
+		if !found {
+			i = len(l.Locks)
+			l.Locks = append(l.Locks, foundLock{Key: key, QuotedKey: quoteKey(key), kind: keyQueue})
+		}
+		l.Locks[i].Waiters = slices.SortedFunc(maps.Values(s), func(a, b foundWaiter) int {
+			return cmp.Or(cmp.Compare(a.ticket, b.ticket), strings.Compare(a.id, b.id))
+		})
 	}
-	i, found := slices.BinarySearchFunc(l.Locks, key, func(f foundLock, key string) int { return strings.Compare(f.Key, key) })
-	if !found {
-		l.Locks = slices.Insert(l.Locks, i, foundLock{Key: key, QuotedKey: quoteKey(key), kind: keyQueue})
-	}
-	l.Locks[i].Waiters = slices.SortedFunc(maps.Values(s), func(a, b foundWaiter) int {
-		return cmp.Or(cmp.Compare(a.ticket, b.ticket), strings.Compare(a.id, b.id))
-	})
 }
