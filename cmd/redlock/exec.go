@@ -33,7 +33,7 @@ func execCommand(args []string, c cli.Console) (int, error) {
 	s.prefix.Warn(c)
 	if s.prefix.Text != "" && strings.HasPrefix(s.key, s.prefix.Text) { // not refused: a service may use this name
 		s.report(c.Stderr, true, "warning: key %q already starts with the %v, so this locks %q; "+
-			`if you copied the key from "redlock locks", leave out the prefix`, s.key, s.prefix, s.prefix.Text+s.key)
+			`if you copied the key from "redlock locks", stop the job on all hosts, then leave out the prefix`, s.key, s.prefix, s.prefix.Text+s.key)
 	}
 	status, err := s.run(c.Stderr)
 	if errors.Is(err, redlock.ErrInvalid) {

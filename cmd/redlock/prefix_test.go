@@ -75,7 +75,8 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 func TestExecWarnsOfKeyThatRepeatsPrefix(t *testing.T) {
 	h := newHost(t, "lock:")
 	h.env = append(h.env, cli.PrefixEnv+"=lock:")
-	const warning = `redlock: warning: key "lock:report" already starts with the prefix "lock:" from REDLOCK_PREFIX, so this locks "lock:lock:report"`
+	const warning = `redlock: warning: key "lock:report" already starts with the prefix "lock:" from REDLOCK_PREFIX, so this locks "lock:lock:report"; ` +
+		`if you copied the key from "redlock locks", stop the job on all hosts, then leave out the prefix`
 	h.check("redlock exec report -- redlock exec -E 0 lock:report -- printenv REDLOCK_KEY >out", 0, warning)
 	if got := h.read("out"); got != "lock:report\n" {
 		t.Errorf("got the output %q, want only the unchanged key", got)
