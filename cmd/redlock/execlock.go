@@ -30,21 +30,12 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	begun := access.Now()
 	access.Retries().JoinAll(begun)
 	left := func() time.Duration { return s.wait - access.Now().Steady(begun) }
-	isLate := func() bool { return s.wait > 0 && left() < -maxLateness }
-	// Refuse a late lock only after a pause, which delays this timer too. A slow node can make every
-	// call late, and the job would then never run.
-	var wasAwake atomic.Bool
-	defer time.AfterFunc(s.wait+maxLateness/2, func() { wasAwake.Store(!isLate()) }).Stop()
-	unlessLate := func(ctx context.Context, lease *redlock.Lease) error {
-		if isLate() && !wasAwake.Load() {
-			return errLate
-		}
-		return fn(ctx, lease)
-	}
+	unlessLate, stop := s.refuseIfLate(left, fn)
+	defer stop()
 
 	err := s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
 	if s.waitUnset && s.mayRetry(err) && s.awaitQuarantine(ctx, locker, stderr, err) {
-		return s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
+		return s.runInMode(ctx, locker.WithMaxWait(0), fn)
 	}
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
@@ -55,7 +46,7 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 		s.report(stderr, isTerminal(stderr), "waiting up to %v: %s", s.wait, message(err))
 	}
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
-	for n := 0; !isLate() && ctx.Err() == nil; n++ {
+	for n := 0; !s.isLate(left()) && ctx.Err() == nil; n++ {
 		limit := left() // the last try has none: the lock may have become free during the last sleep
 		err = s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
 		if limit <= 0 || !s.mayRetry(err) {
@@ -68,6 +59,25 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 
 // maxLateness is how long after the end of -wait a try may begin, or a paused process may start the command.
 const maxLateness = time.Second
+
+// isLate reports whether -wait ended more than maxLateness ago, given the time that is left of it.
+// A call that does not wait is never late.
+func (s execSettings) isLate(left time.Duration) bool { return s.wait > 0 && left < -maxLateness }
+
+// refuseIfLate returns a function that calls fn, or returns errLate if a pause of this process has made
+// it late. left returns the time that is left of -wait, which must just have begun. The caller must call stop.
+func (s execSettings) refuseIfLate(left func() time.Duration, fn lockedFunc) (unlessLate lockedFunc, stop func() bool) {
+	// Refuse a late lock only after a pause, which delays this timer too. A slow node can make every
+	// call late, and the job would then never run.
+	var wasAwake atomic.Bool
+	timer := time.AfterFunc(s.wait+maxLateness/2, func() { wasAwake.Store(!s.isLate(left())) })
+	return func(ctx context.Context, lease *redlock.Lease) error {
+		if s.isLate(left()) && !wasAwake.Load() {
+			return errLate
+		}
+		return fn(ctx, lease)
+	}, timer.Stop
+}
 
 // maxQuarantineWait limits how long exec waits for a quarantine without -wait. It is cron's shortest period.
 const maxQuarantineWait = time.Minute
