@@ -82,16 +82,20 @@ func exitStatus(err error) int {
 	return exitNoQuorum
 }
 
-// message returns err's text for the user, without the names of packages and with any
-// advice about TLS.
+// message returns err's text for the user, without the names of packages, with the nodes' overlong
+// errors shortened, and with any advice about TLS.
 func message(err error) string {
 	text, fromJobs := strings.CutPrefix(err.Error(), "jobs: ")
 	if fromJobs {
 		text = strings.Replace(text, ": redlock: ", ": ", 1) // the wrapped error's, which precedes the key
 	}
-	if failure, ok := errors.AsType[*redlock.AttemptError](err); ok && errors.Is(err, redlock.ErrNoQuorum) {
+	if failure, ok := errors.AsType[*redlock.AttemptError](err); ok {
+		noQuorum := errors.Is(err, redlock.ErrNoQuorum)
 		for _, vote := range failure.Votes {
-			if advice := cli.TLSAdvice(vote.Err); advice != "" && !strings.Contains(text, advice) {
+			if vote.Err != nil {
+				text = strings.Replace(text, vote.Err.Error(), cli.ShortenMessage(vote.Err.Error()), 1)
+			}
+			if advice := cli.TLSAdvice(vote.Err); noQuorum && advice != "" && !strings.Contains(text, advice) {
 				text += " (" + advice + ")"
 			}
 		}

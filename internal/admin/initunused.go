@@ -56,7 +56,7 @@ func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direc
 		cfg, later := s.config(), clock.NewSkewed(1)
 		later.Step(time.Since(later.Now().Wall()) + 100*365*24*time.Hour)
 		cfg.Clock = later
-		if r, err = redlock.Audit(ctx, nodes, cfg); err != nil {
+		if r, err = auditNodes(ctx, nodes, cfg); err != nil {
 			return nil, err
 		}
 	}

@@ -54,7 +54,10 @@ func (n directNodes) onMasters(ctx context.Context, i int, routeKey string, do f
 		}
 		err = cmp.Or(err, failure)
 	}
-	return err
+	if err != nil {
+		return shortError{err}
+	}
+	return nil
 }
 
 // removeTag returns the name that a key would have on a node that is not a shard. It

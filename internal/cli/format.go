@@ -12,6 +12,17 @@ const NoValue = "–"
 // Indent indents all lines of e but the first, to keep a multi-line error together.
 func Indent(e string) string { return strings.ReplaceAll(e, "\n", "\n      ") }
 
+// ShortenMessage returns a message about one node, without its middle if it is longer than any that a
+// sound server causes. The start names the error, and the end may suggest a fix.
+func ShortenMessage(text string) string {
+	const limit, kept = 2000, 300
+	if len(text) <= limit {
+		return text
+	}
+	short := fmt.Sprintf("%s [%d bytes omitted] %s", text[:kept], len(text)-2*kept, text[len(text)-kept:])
+	return strings.ToValidUTF8(short, "") // a cut may have split a character
+}
+
 // Plural returns n followed by noun, in the plural unless n is 1.
 func Plural(n int, noun string) string {
 	switch {

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 func TestFormatNumber(t *testing.T) {
@@ -23,5 +25,15 @@ func TestFormatMicrosUsesThreeDigits(t *testing.T) {
 		if got := FormatMicros(n); got != want {
 			t.Errorf("%v: %q, want %q", n, got, want)
 		}
+	}
+}
+
+func TestShortenMessageKeepsErrorAndFix(t *testing.T) {
+	if text := strings.Repeat("advice ", 200); ShortenMessage(text) != text {
+		t.Error("an ordinary message was shortened")
+	}
+	got := ShortenMessage("ERR x" + strings.Repeat("ä", 10000) + "(fix)")
+	if len(got) > 1000 || !utf8.ValidString(got) || !strings.HasPrefix(got, "ERR xä") || !strings.HasSuffix(got, "ä(fix)") {
+		t.Errorf("got %q", got)
 	}
 }
