@@ -220,3 +220,18 @@ func TestStoppedExecDoesNotStartAfterItsWait(t *testing.T) {
 	}
 	h.check(`test ! -e ran`, 0, "")
 }
+
+// Each name is freed twice: the second time, its job has gone.
+func TestFreeKeepsJobWhoseKeyIsNamedLikeAnotherJob(t *testing.T) {
+	h := newHost(t)
+	h.check("redlock exec -every 1h a -- true", 0, "")
+	for i := range h.servers {
+		h.client(i).Del(t.Context(), "a:hold", "a:quorumlock:start")
+	}
+	for _, name := range []string{"a:hold", "a:quorumlock:start"} {
+		h.check("redlock exec -every 1h "+name+" -- true", 0, "")
+		h.check("redlock free -yes "+name, 0, "cleared on all nodes")
+		h.check("redlock free -yes "+name, 1, "redlock: ")
+	}
+	h.check("redlock free -yes a", 0, "cleared on all nodes")
+}

@@ -190,13 +190,8 @@ func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []
 	l.searchFailed, l.hasShardTags = similar.lacksQuorum(), similar.hasShardTags
 }
 
-// suffixPatterns returns SCAN patterns that match the key arg under any prefix.
-func suffixPatterns(arg string) (patterns []string) {
-	for _, key := range keyCandidates(arg) {
-		patterns = append(patterns, "*"+escapeGlob(key))
-	}
-	return patterns
-}
+// suffixPattern returns a SCAN pattern that matches key under any prefix.
+func suffixPattern(key string) string { return "*" + escapeGlob(key) }
 
 // empty reports whether a majority of nodes was read, and no lock, job, similar or other key was found.
 func (l lockList) empty() bool {

@@ -76,41 +76,35 @@ func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
 	})
 }
 
-// fullKeys returns the keys, with their prefix, that the argument s.key may name, most literal first.
-// The locks command prints keys with their prefix, so the argument may already have it.
-func (s lockSettings) fullKeys() (keys []string) {
-	for _, key := range keyCandidates(s.key) {
-		keys = append(keys, s.prefix.Text+key)
-		if s.prefix.Text != "" && strings.HasPrefix(key, s.prefix.Text) {
-			keys = append(keys, key)
-		}
+// fullKey returns the one key, with its prefix, that the argument s.key names. It does not depend on
+// which keys exist: a second guess would free another lock once the intended one has gone.
+func (s lockSettings) fullKey() string {
+	key := unquoteKey(s.key)
+	wasQuoted := key != s.key
+	if !strings.HasPrefix(key, s.prefix.Text) { // the locks command prints keys with their prefix
+		key = s.prefix.Text + key
 	}
-	if slices.ContainsFunc(s.nodes.all, func(n cli.Node) bool { return n.Shard.IsShard() }) {
-		for _, stored := range keys { // other tools show a key with its shard's tag, so accept that too
-			if key, ok := keyname.RemoveAnyTag(stored); ok {
-				keys = append(keys, key)
-			}
-		}
+	// Other tools show a key with its shard's tag. The locks command escapes a key that contains one.
+	if !wasQuoted && slices.ContainsFunc(s.nodes.all, func(n cli.Node) bool { return n.Shard.IsShard() }) {
+		key, _ = keyname.RemoveAnyTag(key)
 	}
-	return keys
+	return key
 }
 
 // findKey reads the key named on the command line, or else the keys of a job with that name.
 // If there are none, it suggests similar keys.
-func (s lockSettings) findKey(ctx context.Context) (l lockList) {
-	for _, key := range s.fullKeys() {
-		// Try the next candidate even after an error: an ACL may deny the name
-		// with its quotes but allow the unquoted name.
-		l = findLocks(ctx, s.nodes, namedKeys(key), true)
-		if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
-			return job
-		}
-		if len(l.Locks) > 0 {
-			break
-		}
+func (s lockSettings) findKey(ctx context.Context) lockList {
+	key := s.fullKey()
+	l := findLocks(ctx, s.nodes, namedKeys(key), true)
+	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
+		return job
 	}
 	if l.empty() {
-		l.findSimilar(ctx, s.nodes, suffixPatterns(s.key))
+		patterns := []string{suffixPattern(unquoteKey(s.key))}
+		if untagged, ok := keyname.RemoveAnyTag(key); ok {
+			patterns = append(patterns, escapeGlob(untagged))
+		}
+		l.findSimilar(ctx, s.nodes, patterns)
 	}
 	return l
 }
@@ -165,14 +159,14 @@ func (l lockList) mayBeRestored(lease foundLock, freed int, errs []error) bool {
 
 // free shows the holder of s.key and, once confirmed, force-releases the lock or clears the job.
 func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
-	if slices.ContainsFunc(s.fullKeys(), isMarkerKey) {
+	if isMarkerKey(s.fullKey()) {
 		return errMarker
 	}
 	l := s.findKey(ctx)
 	// A client without Config.Fair may name a lock like a queue or the flag key, so reject such a
 	// name only if no lock has it.
 	exists := slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.kind != keyQueue })
-	if !exists && !l.lacksQuorum() && slices.ContainsFunc(s.fullKeys(), isFairKey) {
+	if !exists && !l.lacksQuorum() && isFairKey(s.fullKey()) {
 		return errFairKey
 	}
 	fmt.Fprint(text, l.text())

@@ -217,3 +217,33 @@ func TestFreeWithoutOneNode(t *testing.T) {
 		})
 	}
 }
+
+// Each key of a pair is freed twice: the second time, it has gone.
+func TestFreeNeverTakesNameForAnotherKey(t *testing.T) {
+	s := redisproc.StartForTest(t, redisproc.Options{})
+	for _, test := range []struct {
+		prefix string
+		keys   [2]string
+	}{
+		{"", [2]string{"-x", `"-x"`}},
+		{"", [2]string{"a b", "'a b'"}},
+		{"p:", [2]string{"p:k", "p:p:k"}},
+		{"p:", [2]string{"p:\n", `p:"p:\n"`}},
+	} {
+		for i, key := range test.keys {
+			other := test.keys[1-i]
+			s.Do("set", key, mine, "ex", 3600)
+			s.Do("set", other, theirs, "ex", 3600)
+			pasted, err := exec.Command("sh", "-c", "printf %s "+quoteKey(key)).Output()
+			if err != nil {
+				t.Fatal(err)
+			}
+			args := []string{"free", "-yes", "-nodes", s.Addr(), "-prefix", test.prefix, string(pasted)}
+			prog.Check(t, cli.ExitOK, "orders-7f9c4", args...)
+			prog.Check(t, cli.ExitFailure, "", args...)
+			if s.Do("get", other) != theirs {
+				t.Errorf("free %s freed %q", pasted, other)
+			}
+		}
+	}
+}

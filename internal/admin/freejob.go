@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,18 +15,25 @@ import (
 
 var errRecordRemains = errors.New("the job's record may remain, and clients restore it from a single node: retry when all nodes reply")
 
-// findJob reads the keys of the job that key names, given the locks found at key itself. A lock takes
-// precedence, so it looks for a job or job record named key only if there are no locks. If that finds
-// nothing and key names a job claim, it tries that job. It reads nothing if locks lacks a quorum.
-func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (job lockList) {
-	if locks.lacksQuorum() {
+// findJob reads the keys of the job that key names, given what was found at key itself. That is the
+// job named key, unless a lock has that name. If there is no such job, and key exists as another
+// job's claim or record, it is that job. It reads nothing if found lacks a quorum.
+func (s lockSettings) findJob(ctx context.Context, key string, found lockList) lockList {
+	owner, isClaim := strings.CutSuffix(key, keyname.JobHold)
+	isLock := len(found.Locks) > 0
+	if found.lacksQuorum() || isLock && !isClaim {
+		return lockList{}
+	}
+	job := findLocks(ctx, s.nodes, jobKeys(key), false)
+	switch named := len(job.Jobs) > 0; {
+	case named && isLock:
+		return lockList{}
+	case named:
 		return job
-	}
-	if len(locks.Locks) == 0 {
-		job = findLocks(ctx, s.nodes, jobKeys(cmp.Or(keyname.RecordOwner(key), key)), false)
-	}
-	if owner, ok := strings.CutSuffix(key, keyname.JobHold); ok && len(job.Jobs) == 0 {
-		job = findLocks(ctx, s.nodes, jobKeys(owner), false)
+	case isLock:
+		return findLocks(ctx, s.nodes, jobKeys(owner), false)
+	case len(found.Jobs) > 0:
+		return findLocks(ctx, s.nodes, jobKeys(found.Jobs[0].Key), false)
 	}
 	return job
 }

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 var shellSafe = regexp.MustCompile(`^[\pL\pN_:./@%+,-]+$`)
@@ -12,35 +14,41 @@ var shellSafe = regexp.MustCompile(`^[\pL\pN_:./@%+,-]+$`)
 // escapeGlob returns a SCAN pattern that matches only its argument.
 var escapeGlob = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace
 
-// quoteKey returns key as one printable word for a POSIX shell.
+// quoteKey returns key as one printable word for a POSIX shell. [unquoteKey] reverses it.
 func quoteKey(key string) string {
 	if needsEscaping(key) {
 		key = strconv.Quote(key)
 	}
-	if shellSafe.MatchString(key) {
-		return key
+	return quoteForShell(key)
+}
+
+// quoteForShell returns text as one word for a POSIX shell.
+func quoteForShell(text string) string {
+	if shellSafe.MatchString(text) {
+		return text
 	}
-	return "'" + strings.ReplaceAll(key, "'", `'\''`) + "'"
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// needsEscaping reports whether key is unprintable or looks like a flag, so
-// that shell quoting alone is not enough.
+// needsEscaping reports whether key is unprintable, or looks like a flag, another key's quoted
+// name or a shard's copy of another key, so that shell quoting alone is not enough.
 func needsEscaping(key string) bool {
-	return strings.HasPrefix(key, "-") || !utf8.ValidString(key) ||
-		strings.ContainsFunc(key, func(r rune) bool { return !strconv.IsPrint(r) })
+	_, tagged := keyname.RemoveAnyTag(key)
+	return tagged || strings.HasPrefix(key, "-") || !utf8.ValidString(key) ||
+		strings.ContainsFunc(key, func(r rune) bool { return !strconv.IsPrint(r) }) ||
+		unquoteKey(key) != key
 }
 
-// keyCandidates returns the keys that arg may refer to, most literal first:
-// arg itself, then arg with each layer of quoteKey's quoting removed.
-func keyCandidates(arg string) []string {
-	keys := []string{arg}
-	if len(arg) > 2 && arg[0] == '\'' {
-		if key := strings.ReplaceAll(arg[1:len(arg)-1], `'\''`, "'"); quoteKey(key) == arg {
-			keys, arg = append(keys, key), key
+// unquoteKey returns the one key that arg names. arg may be a result of quoteKey, whether or not a
+// shell has removed its quotes. Any other text names itself.
+func unquoteKey(arg string) string {
+	if len(arg) >= 2 && arg[0] == '\'' {
+		if text := strings.ReplaceAll(arg[1:len(arg)-1], `'\''`, "'"); quoteForShell(text) == arg {
+			arg = text
 		}
 	}
-	if key, err := strconv.Unquote(arg); err == nil && needsEscaping(key) && strconv.Quote(key) == arg {
-		keys = append(keys, key)
+	if key, err := strconv.Unquote(arg); err == nil && strconv.Quote(key) == arg && needsEscaping(key) {
+		return key
 	}
-	return keys
+	return arg
 }

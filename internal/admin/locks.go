@@ -105,7 +105,7 @@ func (s lockSettings) findMatches(ctx context.Context) lockList {
 		l = read(glob)
 	}
 	if l.empty() && s.match != "*" {
-		l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
+		l.findSimilar(ctx, s.nodes, []string{suffixPattern(s.match), "*" + s.match})
 	}
 	return l
 }
