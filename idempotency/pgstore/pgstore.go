@@ -61,8 +61,9 @@
 //
 // # Poolers
 //
-// Behind a transaction pooler such as PgBouncer, set default_query_exec_mode=exec for pgx, or
+// Behind a transaction pooler such as PgBouncer, set default_query_exec_mode=exec for pgx v5, or
 // binary_parameters=yes for lib/pq. Both reject a []byte argument for jsonb, so pass a string.
+// Do not use pgx v4 there: its simple protocol has an unfixed SQL injection, GO-2026-5004.
 //
 // Without its setting, lib/pq sends a statement and its arguments separately. Outside a
 // transaction, the arguments of the application's queries can then silently reach another

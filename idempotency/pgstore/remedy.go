@@ -8,7 +8,7 @@ import (
 )
 
 const poolerRemedy = "prepared statements belong to one session, but a pooler such as PgBouncer can switch sessions between transactions: " +
-	"for pgx, set default_query_exec_mode=exec in the connection string (prefer_simple_protocol=true for pgx v4), " +
+	"for pgx, use v5 and set default_query_exec_mode=exec in the connection string, " +
 	"or set max_prepared_statements in PgBouncer 1.21 or later; " +
 	"with these driver settings, pass jsonb arguments as string, not []byte"
 
