@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
 	"strconv"
 	"strings"
@@ -58,7 +57,8 @@ func readOrder(next http.Handler) http.HandlerFunc {
 		kind, coding := r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 16<<10))
 		body = bytes.TrimPrefix(body, []byte("\xef\xbb\xbf")) // some clients send a byte order mark
-		if media, _, _ := mime.ParseMediaType(kind); media != "application/json" || coding != "" {
+		media, _, _ := strings.Cut(kind, ";")                 // parsing many parameters would take much memory
+		if !strings.EqualFold(strings.TrimSpace(media), "application/json") || coding != "" {
 			NewProblem(http.StatusUnsupportedMediaType, "not-json", "unsupported body format %q %s: want application/json, not compressed", kind, coding).send(w)
 			return
 		}
