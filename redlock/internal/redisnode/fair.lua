@@ -36,6 +36,16 @@ end
 
 --#include roster.lua
 --#include readers.lua
+
+local verb, shared = match(action, '^%a+'), string.find(action, 'shared')
+local lock, token, ttl = KEYS[1], ARGV[1], ARGV[2]
+if action == 'extend shared' or action == 'release shared' then
+  released = {updateReader(verb, lock, token, ttl)}
+  if verb == 'extend' or not mayHaveWaiters() then
+    return released
+  end
+end
+
 --#include queue.lua
 
 if released then
@@ -44,18 +54,9 @@ if released then
   end
   return released
 end
-
-local verb, shared = match(action, '^%a+'), string.find(action, 'shared')
-local lock, token, ttl = KEYS[1], ARGV[1], ARGV[2]
 if verb == 'leave' then
   pcall(leave, lock, ARGV[3])
   return {1}
-elseif verb == 'extend' or verb == 'release' then
-  local result = updateReader(verb, lock, token, ttl)
-  if verb == 'release' and mayHaveWaiters() then
-    pcall(leave, lock, '')
-  end
-  return {result}
 end
 
 local reply = {0, 0}
