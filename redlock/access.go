@@ -32,6 +32,10 @@ func (a access) NodeTimeout() time.Duration  { return a.l.cfg.NodeTimeout }
 func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
 func (a access) CheckKey(key string) error   { return a.l.checkKey(key) }
 
+func (a access) CheckKeyWithSuffix(key, suffix string) error {
+	return a.l.checkKeyWithSuffix(key, suffix)
+}
+
 func (a access) CheckOutsideTx(ctx context.Context) error { return a.l.checkOutsideTx(ctx) }
 
 // Retries returns the failed calls of jobs.Once, which tell a retry from a new tick.

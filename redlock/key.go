@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -33,6 +34,15 @@ func (c *core) checkKey(key string) error {
 		return checkCompanionKey(c.prefixedKey(key), "queue", queueOwner)
 	}
 	return nil
+}
+
+// checkKeyWithSuffix is like checkKey, for a call that also locks key+suffix.
+func (c *core) checkKeyWithSuffix(key, suffix string) error {
+	n, limit := len(c.cfg.KeyPrefix)+len(key), maxKeyLen-len(suffix)
+	if n > limit {
+		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d, because the suffix %q is added", n, limit, suffix)
+	}
+	return cmp.Or(c.checkKey(key), c.checkKey(key+suffix))
 }
 
 // checkCompanionKey returns an error if key, which includes the prefix, is named like a key

@@ -34,7 +34,7 @@ func TestSlotRejectsInvalidArguments(t *testing.T) {
 			{"k", -1, "n is -1"},
 			{"k", MaxSlots + 1, "n is 65"},
 			{"", 1, "key is empty"},
-			{strings.Repeat("k", maxKeyLen-len(":slot:9")), 11, "the limit is 1024"},
+			{strings.Repeat("k", maxKeyLen-len(":slot:9")), 11, `key has 1017 bytes including Config.KeyPrefix: the limit is 1016, because the suffix ":slot:10" is added`},
 		} {
 			_, waited := l.AcquireSlot(s.Context(), test.key, test.n)
 			_, tried := l.TryAcquireSlot(s.Context(), test.key, test.n)

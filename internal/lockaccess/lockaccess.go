@@ -42,6 +42,8 @@ type Access[L any] interface {
 
 	// CheckKey returns ErrInvalid if key cannot be locked.
 	CheckKey(key string) error
+	// CheckKeyWithSuffix is like CheckKey, for a call that also locks key+suffix.
+	CheckKeyWithSuffix(key, suffix string) error
 	// CheckOutsideTx returns ErrInvalid if a lock taken with ctx would end before a guard's commit.
 	CheckOutsideTx(ctx context.Context) error
 	// HeldError returns an AttemptError for key that wraps ErrHeld.
