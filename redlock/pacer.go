@@ -32,7 +32,7 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 	if l.cfg.Fair {
 		return &fairPacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
 	}
-	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
+	p := &pollingPacer{locker: l, contenders: turn.NewContenders(l.prefixedKey(key))}
 	if yielded {
 		p.contenders.AssumeContended()
 	}
@@ -44,13 +44,16 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 type pollingPacer struct {
 	locker     *Locker         // the waiting call's Locker, for its backoff, clock and nodes
 	contenders turn.Contenders // what failed attempts have shown about competing processes
+	pauses     int             // the number of pauses so far
 }
 
 // pause learns about competitors from failed, and sleeps for the resulting backoff.
 func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
-	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.BackoffStep), l.readDelay(failed.valueSize)))
+	step := l.gate.limitBackoff(p.contenders.BackoffStep, p.pauses)
+	p.pauses++
+	return l.sleep(ctx, max(l.cfg.Backoff(step), l.readDelay(failed.valueSize)))
 }
 
 // plan chooses the node, if any, that the next attempt queries before the others.

@@ -58,6 +58,9 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	var wasted bool
 	defer func() { l.passTurn(key, won, pacer, wasted) }() // also if Backoff panics
 
+	if l.gate.contended {
+		t.Yield = 0 // the competitors wait for the gate, so the slot would only stay idle
+	}
 	if t.Released != nil {
 		l.awaitPreviousRelease(ctx, t.Released)
 	}
