@@ -91,14 +91,33 @@ func (s lockSettings) fullKey() string {
 	return key
 }
 
-// findKey reads the key named on the command line, or else the keys of a job with that name.
-// If there are none, it suggests similar keys.
-func (s lockSettings) findKey(ctx context.Context) lockList {
-	key := s.fullKey()
+// checkUnambiguous returns an error if s.key, which names an existing lock or job, starts with the
+// prefix and would name another one for a client, which prepends the prefix to every key.
+func (s lockSettings) checkUnambiguous(ctx context.Context) error {
+	key := unquoteKey(s.key)
+	if s.prefix.Text == "" || !strings.HasPrefix(key, s.prefix.Text) {
+		return nil
+	}
+	other := s.prefix.Text + key
+	if l := s.findLockOrJob(ctx, other); len(l.Locks)+len(l.Jobs) > 0 {
+		return fmt.Errorf("both %s and %s exist: give the full name of one, and -prefix ''", quoteKey(key), quoteKey(other))
+	}
+	return nil
+}
+
+// findLockOrJob reads key, or else the keys of a job with that name.
+func (s lockSettings) findLockOrJob(ctx context.Context, key string) lockList {
 	l := findLocks(ctx, s.nodes, namedKeys(key), true)
 	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
 		return job
 	}
+	return l
+}
+
+// findKey reads the lock or job named on the command line. If there is none, it suggests similar keys.
+func (s lockSettings) findKey(ctx context.Context) lockList {
+	key := s.fullKey()
+	l := s.findLockOrJob(ctx, key)
 	if l.empty() {
 		patterns := []string{suffixPattern(unquoteKey(s.key))}
 		if untagged, ok := keyname.RemoveAnyTag(key); ok {
@@ -168,6 +187,11 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	exists := slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.kind != keyQueue })
 	if !exists && !l.lacksQuorum() && isFairKey(s.fullKey()) {
 		return errFairKey
+	}
+	if exists || len(l.Jobs) > 0 {
+		if err := s.checkUnambiguous(ctx); err != nil {
+			return err
+		}
 	}
 	fmt.Fprint(text, l.text())
 	if l.hasShardTags && len(l.Similar) == 0 {

@@ -227,7 +227,6 @@ func TestFreeNeverTakesNameForAnotherKey(t *testing.T) {
 	}{
 		{"", [2]string{"-x", `"-x"`}},
 		{"", [2]string{"a b", "'a b'"}},
-		{"p:", [2]string{"p:k", "p:p:k"}},
 		{"p:", [2]string{"p:\n", `p:"p:\n"`}},
 	} {
 		for i, key := range test.keys {
@@ -245,5 +244,22 @@ func TestFreeNeverTakesNameForAnotherKey(t *testing.T) {
 				t.Errorf("free %s freed %q", pasted, other)
 			}
 		}
+	}
+}
+
+// The locks command prints "p:k" for one lock, and a client with the prefix passes it for the other.
+func TestFreeRefusesKeyWithTwoReadings(t *testing.T) {
+	s := redisproc.StartForTest(t, redisproc.Options{})
+	free := func(status int, want, prefix string) {
+		t.Helper()
+		prog.Check(t, status, want, "free", "-yes", "-nodes", s.Addr(), "-prefix", prefix, "p:k")
+	}
+	s.Do("set", "p:k", mine, "ex", 3600)
+	s.Do("set", "p:p:k", theirs, "ex", 3600)
+	free(cli.ExitFailure, "both p:k and p:p:k exist", "p:")
+	free(cli.ExitOK, "orders-7f9c4", "")
+	free(cli.ExitFailure, "p:p:k", "p:") // only suggested
+	if s.Do("get", "p:p:k") != theirs {
+		t.Error("free p:k freed p:p:k")
 	}
 }
