@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
@@ -51,7 +52,10 @@ type pollingPacer struct {
 func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
-	step := l.gate.limitBackoff(p.contenders.BackoffStep, p.pauses)
+	step := p.contenders.BackoffStep
+	if errors.Is(failed.err, ErrHeld) {
+		step = l.gate.limitBackoff(step, p.pauses)
+	}
 	p.pauses++
 	return l.sleep(ctx, max(l.cfg.Backoff(step), l.readDelay(failed.valueSize)))
 }

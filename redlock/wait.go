@@ -58,8 +58,10 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	var wasted bool
 	defer func() { l.passTurn(key, won, pacer, wasted) }() // also if Backoff panics
 
-	if l.gate.contended {
-		t.Yield = 0 // the competitors wait for the gate, so the slot would only stay idle
+	if l.gate.contended && t.Yield <= turn.Yield {
+		// The competitors wait for the gate, so the slot would only stay idle. A longer yield follows
+		// long work, costs little beside it, and lets in calls that do not wait.
+		t.Yield = 0
 	}
 	if t.Released != nil {
 		l.awaitPreviousRelease(ctx, t.Released)
