@@ -92,15 +92,19 @@ func (s lockSettings) fullKey() string {
 }
 
 // checkUnambiguous returns an error if s.key, which names an existing lock or job, starts with the
-// prefix and would name another one for a client, which prepends the prefix to every key.
+// prefix and may name another one for a client, which prepends the prefix to every key.
 func (s lockSettings) checkUnambiguous(ctx context.Context) error {
 	key := unquoteKey(s.key)
 	if s.prefix.Text == "" || !strings.HasPrefix(key, s.prefix.Text) {
 		return nil
 	}
 	other := s.prefix.Text + key
-	if l := s.findLockOrJob(ctx, other); len(l.Locks)+len(l.Jobs) > 0 {
-		return fmt.Errorf("both %s and %s exist: give the full name of one, and -prefix ''", quoteKey(key), quoteKey(other))
+	const advice = "give the full name of one, and -prefix ''"
+	switch l := s.findLockOrJob(ctx, other); {
+	case len(l.Locks)+len(l.Jobs) > 0:
+		return fmt.Errorf("both %s and %s exist: %s", quoteKey(key), quoteKey(other), advice)
+	case l.lacksQuorum():
+		return fmt.Errorf("%s may also mean %s, which too few nodes could read: %s", quoteKey(key), quoteKey(other), advice)
 	}
 	return nil
 }
@@ -108,7 +112,7 @@ func (s lockSettings) checkUnambiguous(ctx context.Context) error {
 // findLockOrJob reads key, or else the keys of a job with that name.
 func (s lockSettings) findLockOrJob(ctx context.Context, key string) lockList {
 	l := findLocks(ctx, s.nodes, namedKeys(key), true)
-	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
+	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 || job.lacksQuorum() {
 		return job
 	}
 	return l

@@ -11,9 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -261,5 +264,41 @@ func TestFreeRefusesKeyWithTwoReadings(t *testing.T) {
 	free(cli.ExitFailure, "p:p:k", "p:") // only suggested
 	if s.Do("get", "p:p:k") != theirs {
 		t.Error("free p:k freed p:p:k")
+	}
+}
+
+func TestFreeRefusesKeyWhoseOtherReadingIsUnreadable(t *testing.T) {
+	for name, readable := range map[string][]any{"lock": {"~p:k*"}, "job": {"~p:k*", "~p:p:k"}} {
+		t.Run(name, func(t *testing.T) {
+			s := redisproc.StartForTest(t, redisproc.Options{})
+			s.Do("set", "p:k", mine, "ex", 3600)
+			s.Do(append([]any{"acl", "setuser", "u", "on", ">p", "+@all"}, readable...)...)
+			free := []string{"free", "-yes", "-nodes", "redis://u:p@" + s.Addr(), "p:k", "-prefix"}
+			prog.Check(t, cli.ExitFailure, "p:k may also mean p:p:k", append(free, "p:")...)
+			prog.Check(t, cli.ExitOK, "freed on 1 of 1", append(free, "")...)
+		})
+	}
+}
+
+// A shard's tag follows the prefix, which the refusal advises to leave out.
+func TestFreeSeparatesTwoReadingsOnShards(t *testing.T) {
+	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), DialTimeout: time.Minute, ReadTimeout: time.Minute})
+	defer c.Close()
+	for _, shard := range keyname.Shards {
+		for key, token := range map[string]string{"p:k": mine, "p:p:k": theirs} {
+			if err := c.Set(t.Context(), shard.AddTag("p:", key), token, time.Hour).Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	free := []string{"free", "-yes", "-nodes", "redis+cluster://" + cluster.Addrs()[0] + "?shards=3&dial_timeout=1m"}
+	prog.Check(t, cli.ExitFailure, "both p:k and p:p:k exist", append(free, "-prefix", "p:", "p:k")...)
+	for _, key := range []string{"p:k", "p:p:k"} {
+		prog.Check(t, cli.ExitOK, "freed on 3 of 3", append(free, "-prefix", "", key)...)
 	}
 }
