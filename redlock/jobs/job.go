@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -35,7 +34,8 @@ type job struct {
 // A lockedFunc is a function that runs while its lease holds a lock.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// newJob returns a job for Once or Ensure, which set j.call, or an error if ctx, key or fn is invalid.
+// newJob returns a job for Once or Ensure, which set j.call and check the key's limits. It returns
+// an error if key is empty, or if ctx or fn is invalid.
 func newJob(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
 	switch {
 	case key == "":
@@ -46,7 +46,7 @@ func newJob(ctx context.Context, locker *redlock.Locker, key string, hold time.D
 	j := &job{callerAccess: lockaccess.To(locker), key: key, hold: hold, fn: fn}
 	j.locker = j.callerAccess.WithoutMaxWait()
 	j.access = lockaccess.To(j.locker)
-	return j, cmp.Or(j.access.CheckKey(key), j.access.CheckOutsideTx(ctx))
+	return j, j.access.CheckOutsideTx(ctx)
 }
 
 // checkHold returns an error unless d, the hold or period called name, is from 100 ms to 32 days.

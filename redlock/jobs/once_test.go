@@ -249,6 +249,8 @@ func TestOnceRejectsInvalidCalls(t *testing.T) {
 		}{
 			{jobs.Once(t.Context(), l, "", hold, succeed), redlock.ErrInvalid, "jobs: key is empty"},
 			{jobs.Once(t.Context(), l, strings.Repeat("k", 1020), hold, succeed), redlock.ErrInvalid, `key has 1020 bytes including Config.KeyPrefix: the limit is 1019, because the suffix ":hold" is added`},
+			{jobs.Once(t.Context(), l, strings.Repeat("k", 2000), hold, succeed), redlock.ErrInvalid, "the limit is 1019"},
+			{jobs.Ensure(t.Context(), l, strings.Repeat("k", 2000), hold, succeed), redlock.ErrInvalid, "the limit is 1024"},
 			{jobs.Once(t.Context(), l, "job", hold, nil), redlock.ErrInvalid, "jobs: function is nil"},
 			{jobs.Once(t.Context(), l, "job", 0, succeed), redlock.ErrInvalid, "hold"},
 			{jobs.Once(t.Context(), l, "job", 99*time.Millisecond, succeed), redlock.ErrInvalid, "between 100ms and 32 days"},
