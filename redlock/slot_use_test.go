@@ -163,6 +163,23 @@ func TestSlotWaitPollsManySlotsSparingly(t *testing.T) {
 	})
 }
 
+// Only a slot that is in use is worth polling often.
+func TestSlotWaitBacksOffDuringOutage(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", 1))
+		var highest atomic.Int64
+		l := s.lockerOn(s.nodes, Config{Backoff: func(step int) time.Duration {
+			highest.Store(max(highest.Load(), int64(step)))
+			return 100 * time.Millisecond
+		}})
+		time.AfterFunc(150*time.Millisecond, func() { s.down(0, 1, 2) })
+		_, err := l.WithMaxWait(1500*time.Millisecond).AcquireSlot(s.Context(), "k", 1)
+		if !errors.Is(err, ErrNoQuorum) || highest.Load() < 5 {
+			s.Errorf("got %v with backoff step %d, want ErrNoQuorum and at least step 5", err, highest.Load())
+		}
+	})
+}
+
 // BenchmarkSlotUse runs measureUsage on three real servers. docs/performance.md has the command and the results.
 func BenchmarkSlotUse(b *testing.B) {
 	for _, mean := range []time.Duration{2 * time.Millisecond, 20 * time.Millisecond, 200 * time.Millisecond} {
