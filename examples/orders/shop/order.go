@@ -59,7 +59,7 @@ func readOrder(next http.Handler) http.HandlerFunc {
 		body = bytes.TrimPrefix(body, []byte("\xef\xbb\xbf")) // some clients send a byte order mark
 		media, _, _ := strings.Cut(kind, ";")                 // parsing many parameters would take much memory
 		if !strings.EqualFold(strings.TrimSpace(media), "application/json") || coding != "" {
-			NewProblem(http.StatusUnsupportedMediaType, "not-json", "unsupported body format %q %s: want application/json, not compressed", kind, coding).send(w)
+			NewProblem(http.StatusUnsupportedMediaType, "not-json", "unsupported body format %.100q %.100s: want application/json, not compressed", kind, coding).send(w)
 			return
 		}
 		if err != nil {
