@@ -167,7 +167,7 @@ func fromLink(link string) (Settings, *WrongError) {
 			var f float64
 			if f, err = strconv.ParseFloat(value, 64); err == nil && isTime(f) {
 				*s.dials()[i].is = f
-			} else if !math.IsNaN(f) {
+			} else {
 				err = strconv.ErrSyntax
 			}
 		}

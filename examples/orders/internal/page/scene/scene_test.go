@@ -130,7 +130,7 @@ func TestLinkParsing(t *testing.T) {
 	for link, want := range map[string]string{
 		"lease=99":              "lease: want 0.3 to 10 s",
 		"lease=x":               "lease: want a value",
-		"lease=NaN":             "",
+		"lease=NaN":             "lease: want a value",
 		"nodes=4":               "nodes: want 1, 3 or 5",
 		"database=oracle":       "database: want",
 		"down=9:1:2":            "down: want each node once",
@@ -145,10 +145,10 @@ func TestLinkParsing(t *testing.T) {
 		if a.Wrong != nil {
 			got = a.Wrong.Error()
 		}
-		if !strings.HasPrefix(got, want) || want == "" && got != "" {
+		if !strings.HasPrefix(got, want) {
 			t.Errorf("%s: %q, want %q", link, got, want)
 		}
-		if a := (&Ask{Link: link, Width: 300}).answer(t); a.Scene == nil || want != "" && a.Scene.Corrected == "" {
+		if a := (&Ask{Link: link, Width: 300}).answer(t); a.Scene == nil || a.Scene.Corrected == "" {
 			t.Errorf("%s: invalid setting was not corrected: %+v", link, a.Wrong)
 		}
 	}
