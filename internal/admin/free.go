@@ -93,18 +93,23 @@ func (s lockSettings) fullKey() string {
 
 // checkUnambiguous returns an error if s.key, which names an existing lock or job, starts with the
 // prefix and may name another one for a client, which prepends the prefix to every key.
-func (s lockSettings) checkUnambiguous(ctx context.Context) error {
+// If too few nodes can tell, it writes their errors to text.
+func (s lockSettings) checkUnambiguous(ctx context.Context, text io.Writer) error {
 	key := unquoteKey(s.key)
 	if s.prefix.Text == "" || !strings.HasPrefix(key, s.prefix.Text) {
 		return nil
 	}
 	other := s.prefix.Text + key
 	const advice = "give the full name of one, and -prefix ''"
-	switch l := s.findLockOrJob(ctx, other); {
-	case len(l.Locks)+len(l.Jobs) > 0:
-		return fmt.Errorf("both %s and %s exist: %s", quoteKey(key), quoteKey(other), advice)
-	case l.lacksQuorum():
-		return fmt.Errorf("%s may also mean %s, which too few nodes could read: %s", quoteKey(key), quoteKey(other), advice)
+	lock := findLocks(ctx, s.nodes, namedKeys(other), true)
+	for _, l := range []lockList{lock, s.findJob(ctx, other, lock)} {
+		if len(l.Locks)+len(l.Jobs) > 0 {
+			return fmt.Errorf("both %s and %s exist: %s", quoteKey(key), quoteKey(other), advice)
+		}
+		if l.lacksQuorum() {
+			fmt.Fprint(text, l.text())
+			return fmt.Errorf("too few nodes replied to tell whether %s also means %s: retry, or %s", quoteKey(key), quoteKey(other), advice)
+		}
 	}
 	return nil
 }
@@ -112,7 +117,7 @@ func (s lockSettings) checkUnambiguous(ctx context.Context) error {
 // findLockOrJob reads key, or else the keys of a job with that name.
 func (s lockSettings) findLockOrJob(ctx context.Context, key string) lockList {
 	l := findLocks(ctx, s.nodes, namedKeys(key), true)
-	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 || job.lacksQuorum() {
+	if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
 		return job
 	}
 	return l
@@ -193,7 +198,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errFairKey
 	}
 	if exists || len(l.Jobs) > 0 {
-		if err := s.checkUnambiguous(ctx); err != nil {
+		if err := s.checkUnambiguous(ctx, text); err != nil {
 			return err
 		}
 	}

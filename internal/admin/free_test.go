@@ -274,21 +274,39 @@ func TestFreeRefusesKeyWhoseOtherReadingIsUnreadable(t *testing.T) {
 			s.Do("set", "p:k", mine, "ex", 3600)
 			s.Do(append([]any{"acl", "setuser", "u", "on", ">p", "+@all"}, readable...)...)
 			free := []string{"free", "-yes", "-nodes", "redis://u:p@" + s.Addr(), "p:k", "-prefix"}
-			prog.Check(t, cli.ExitFailure, "p:k may also mean p:p:k", append(free, "p:")...)
+			for _, want := range []string{"whether p:k also means p:p:k", "NOPERM"} {
+				prog.Check(t, cli.ExitFailure, want, append(free, "p:")...)
+			}
 			prog.Check(t, cli.ExitOK, "freed on 1 of 1", append(free, "")...)
 		})
 	}
 }
 
-// A shard's tag follows the prefix, which the refusal advises to leave out.
-func TestFreeSeparatesTwoReadingsOnShards(t *testing.T) {
+// startCluster starts a Cluster of three shards, and returns a client and its URL, which has options.
+func startCluster(t *testing.T) (*redis.ClusterClient, string) {
+	t.Helper()
 	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cluster.Close()
+	t.Cleanup(func() { cluster.Close() })
 	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), DialTimeout: time.Minute, ReadTimeout: time.Minute})
-	defer c.Close()
+	t.Cleanup(func() { c.Close() })
+	return c, "redis+cluster://" + cluster.Addrs()[0] + "?dial_timeout=1m"
+}
+
+// Without the hash tag, the keys of a job are in other slots, so reading them fails.
+func TestMissingPrefixSuggestsKeyOnOneSlot(t *testing.T) {
+	c, url := startCluster(t)
+	if err := c.Set(t.Context(), "{locks}:report", mine, time.Hour).Err(); err != nil {
+		t.Fatal(err)
+	}
+	prog.Check(t, cli.ExitFailure, "{locks}:report", "free", "-yes", "-nodes", url, "report")
+}
+
+// A shard's tag follows the prefix, which the refusal advises to leave out.
+func TestFreeSeparatesTwoReadingsOnShards(t *testing.T) {
+	c, url := startCluster(t)
 	for _, shard := range keyname.Shards {
 		for key, token := range map[string]string{"p:k": mine, "p:p:k": theirs} {
 			if err := c.Set(t.Context(), shard.AddTag("p:", key), token, time.Hour).Err(); err != nil {
@@ -296,7 +314,7 @@ func TestFreeSeparatesTwoReadingsOnShards(t *testing.T) {
 			}
 		}
 	}
-	free := []string{"free", "-yes", "-nodes", "redis+cluster://" + cluster.Addrs()[0] + "?shards=3&dial_timeout=1m"}
+	free := []string{"free", "-yes", "-nodes", url + "&shards=3"}
 	prog.Check(t, cli.ExitFailure, "both p:k and p:p:k exist", append(free, "-prefix", "p:", "p:k")...)
 	for _, key := range []string{"p:k", "p:p:k"} {
 		prog.Check(t, cli.ExitOK, "freed on 3 of 3", append(free, "-prefix", "", key)...)
