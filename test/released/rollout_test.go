@@ -29,35 +29,25 @@ func buildVersions(t *testing.T) (current, released executable) {
 // One version holds a lock when the other first uses the nodes, which nobody has prepared.
 func TestRolloutAndRollbackKeepOneHolder(t *testing.T) {
 	current, released := buildVersions(t)
-	type version struct {
-		executable
-		mode string
-	}
-	for name, test := range map[string]struct{ first, second version }{
-		"rollout":             {version{released, ""}, version{current, ""}},
-		"rollout from strict": {version{released, "-strict"}, version{current, ""}},
-		"rollback":            {version{current, ""}, version{released, ""}},
-		"rollback to strict":  {version{current, ""}, version{released, "-strict"}},
+	for name, test := range map[string]struct{ first, second executable }{
+		"rollout":  {released, current},
+		"rollback": {current, released},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if test.first.mode+test.second.mode != "" {
-				clitest.RequireStrict(t)
-			}
 			t.Parallel()
 			urls := startNodes(t, 3)
 			first, second := test.first.on(urls...), test.second.on(urls...)
-			const exec = "exec -ttl 15s -max-ttl 15s " // shortens the quarantines
-			firstExec, secondExec := exec+test.first.mode, exec+test.second.mode
+			const exec = "exec -ttl 15s -max-ttl 15s" // shortens the quarantines
 
-			holder := first.start(t, firstExec+" -wait 1m job -- sh -c", runUntilStopped)
+			holder := first.start(t, exec+" -wait 1m job -- sh -c", runUntilStopped)
 			holder.awaitOutput(t, "started")
-			second.check(t, 0, secondExec+" -wait 1m other -- true") // outlasts its quarantine, if it has one
-			second.check(t, 75, secondExec+" job -- sh -c", mustNotRun)
+			second.check(t, 0, exec+" -wait 1m other -- true")
+			second.check(t, 75, exec+" job -- sh -c", mustNotRun)
 			holder.checkExit(t, syscall.SIGTERM, 128+int(syscall.SIGTERM)) // it has not lost the lock
 
-			holder = second.start(t, secondExec+" -wait 1m job -- sh -c", runUntilStopped)
+			holder = second.start(t, exec+" -wait 1m job -- sh -c", runUntilStopped)
 			holder.awaitOutput(t, "started")
-			first.check(t, 75, firstExec+" job -- sh -c", mustNotRun)
+			first.check(t, 75, exec+" job -- sh -c", mustNotRun)
 			holder.checkExit(t, syscall.SIGTERM, 128+int(syscall.SIGTERM))
 		})
 	}
@@ -72,27 +62,27 @@ func TestMixedVersionsAdmitOneKindOfClient(t *testing.T) {
 		plain := mark(t, []string{scene.PlainURL(addr)}, "")
 		holder := current.on(plain...).start(t, "exec -wait 1m job -- sh -c", runUntilStopped)
 		holder.awaitOutput(t, "started")
-		checkExecRefused(t, released.on(scene.ShardURL(addr)), "-strict", "has an unknown format")
-		released.on(plain...).check(t, 75, "exec -strict job -- sh -c", mustNotRun)
+		checkExecRefused(t, released.on(scene.ShardURL(addr)), "plain clients use this Cluster")
+		released.on(plain...).check(t, 75, "exec job -- sh -c", mustNotRun)
 		holder.checkExit(t, syscall.SIGTERM, 128+int(syscall.SIGTERM))
 	})
 	t.Run("released cluster client first", func(t *testing.T) {
 		addr := startCluster(t)
 		old := released.on(scene.ShardURL(addr))
 		old.check(t, 0, "init -unused")
-		checkExecRefused(t, current.on(scene.PlainURL(addr)), "", "cluster clients use this Cluster")
+		checkExecRefused(t, current.on(scene.PlainURL(addr)), "cluster clients use this Cluster")
 		// The refused client has left the markers alone.
-		old.check(t, 0, "exec -strict -wait 0 job -- true")
+		old.check(t, 0, "exec -wait 0 job -- true")
 		current.on(scene.ShardURL(addr)).check(t, 0, "exec -wait 0 job -- true")
 	})
 }
 
 // checkExecRefused checks that exec reports an outage with the given reason. It retries after
 // any other outage, as [executable.check] does.
-func checkExecRefused(t *testing.T, r executable, mode, reason string) {
+func checkExecRefused(t *testing.T, r executable, reason string) {
 	t.Helper()
 	poll.UntilWithBackoff(t, "exec to report that "+reason, func() bool {
-		cmd := r.command(guarded(t), "exec "+mode+" job -- sh -c", mustNotRun)
+		cmd := r.command(guarded(t), "exec job -- sh -c", mustNotRun)
 		out, err := cmd.CombinedOutput()
 		if got := exitStatus(t, cmd, err); got != 69 {
 			t.Fatalf("%q: status %d, want 69\n%s", cmd.Args[1:], got, out)
@@ -123,7 +113,7 @@ func TestBothVersionsSkipJobThatTheOtherHasRun(t *testing.T) {
 	versions := []executable{current.on(urls...), released.on(urls...)}
 	for i, runner := range versions {
 		for _, flag := range []string{"-every", "-at-least"} {
-			line := fmt.Sprintf("exec -strict -wait 1m %s 24h job%[1]s%d --", flag, i)
+			line := fmt.Sprintf("exec -wait 1m %s 24h job%[1]s%d --", flag, i)
 			runner.check(t, 0, line+" sleep 0.1")
 			versions[1-i].check(t, 75, line+" sh -c", mustNotRun)
 		}
@@ -133,7 +123,7 @@ func TestBothVersionsSkipJobThatTheOtherHasRun(t *testing.T) {
 	node := newClient(t, urls[0])
 	node.Del(t.Context(), key)
 	poll.Until(t, "the record's repair", func() bool {
-		versions[1].check(t, 75, "exec -strict -wait 1m -every 24h job-every0 -- sh -c", mustNotRun)
+		versions[1].check(t, 75, "exec -wait 1m -every 24h job-every0 -- sh -c", mustNotRun)
 		return regexp.MustCompile(` \d{3,}ms `).MatchString(node.Get(t.Context(), key).Val())
 	})
 }
