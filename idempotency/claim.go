@@ -1,10 +1,6 @@
 package idempotency
 
-import (
-	"context"
-
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
-)
+import "context"
 
 // A claimer claims the key for one call of [Guard.Do]. It is a leaseCall or a txCall.
 type claimer interface {
@@ -58,14 +54,10 @@ func (g *Guard) claimOrWait(ctx context.Context, r Request, c claimer) (Claim, e
 	}
 }
 
-// traceClaim reports a claim to the Claimed hook. If the record is UNKNOWN and only an operator can
-// resolve it, the event's context gets a flag that makes package tracelog add advice for the operator.
+// traceClaim reports a claim to the Claimed hook.
 func (g *Guard) traceClaim(ctx context.Context, k Key, claim Claim, err error) {
-	needsOperator := g.config.Reconciler == nil && !g.windowed
-	if claim.Outcome == Undecided && needsOperator {
-		ctx = guardaccess.WithoutReconciler(ctx)
-	}
-	g.config.Trace.claimed(ctx, k, claim, err)
+	needsOperator := claim.Outcome == Undecided && g.config.Reconciler == nil && !g.windowed
+	g.config.Trace.claimed(ctx, k, claim, needsOperator, err)
 }
 
 func (g *Guard) claimRequest(r Request, owner Token) ClaimRequest {

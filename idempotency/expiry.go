@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
 )
 
 const (
@@ -77,7 +76,7 @@ func (g *Guard) startExpiry() {
 func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
 	once := retryPolicy{1, max(g.config.StoreTimeout, expiryTimeout)}
 	for range expiryBatches {
-		n, err := queryStore(ctx, g, "", guardaccess.StepExpire, once, func(ctx context.Context) (int, error) {
+		n, err := queryStore(ctx, g, "", "expire", once, func(ctx context.Context) (int, error) {
 			return g.expiry.store.DeleteExpired(ctx, expiryBatch)
 		})
 		if err != nil || n < expiryBatch {

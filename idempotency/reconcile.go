@@ -1,10 +1,6 @@
 package idempotency
 
-import (
-	"context"
-
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
-)
+import "context"
 
 // A Reconciler determines whether earlier attempts at an operation took effect by querying the
 // source of truth, such as an orders table or a payment provider. A [Guard] calls it before
@@ -85,8 +81,6 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	v, err := CannotTell(noReconciler), error(nil)
 	if g.config.Reconciler != nil {
 		v, err = g.config.Reconciler(ctx, r)
-	} else {
-		ctx = guardaccess.WithoutReconciler(ctx)
 	}
 	if err != nil {
 		v = CannotTell(err.Error())
@@ -94,6 +88,6 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	if v.kind == cannotTell && v.reason == "" {
 		v.reason = "the Reconciler could not determine the outcome"
 	}
-	g.config.Trace.reconciled(ctx, r, v, g.config.Clock.Now().Lower(begun), err)
+	g.config.Trace.reconciled(ctx, r, v, g.config.Clock.Now().Lower(begun), g.config.Reconciler == nil, err)
 	return v
 }

@@ -46,6 +46,10 @@ type ClaimEvent struct {
 	Age       time.Duration // time since the key was first claimed
 	Err       error         // why the claim failed, or nil
 
+	// NeedsOperator reports that the record is UNKNOWN and the Guard has no Reconciler, so that
+	// retries fail until [Guard.Resolve] is called.
+	NeedsOperator bool
+
 	// Context is the context of the call. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
@@ -74,6 +78,9 @@ type ReconcileEvent struct {
 	Verdict   string        // "happened", "did_not_happen" or "cannot_tell"
 	Elapsed   time.Duration // time spent in the Reconciler
 	Err       error         // error returned by the Reconciler, or nil
+
+	// NeedsOperator reports that the Guard has no Reconciler; see [ClaimEvent.NeedsOperator].
+	NeedsOperator bool
 
 	// Context is the context passed to the Reconciler. Hooks must not retain it.
 	Context context.Context `json:"-"`
@@ -187,9 +194,9 @@ func (e SweepEvent) String() string {
 }
 
 // claimed reports the result of claiming k to the Claimed hook, if it is set.
-func (t *Trace) claimed(ctx context.Context, k Key, c Claim, err error) {
+func (t *Trace) claimed(ctx context.Context, k Key, c Claim, needsOperator bool, err error) {
 	if t.Claimed != nil {
-		t.Claimed(ClaimEvent{Operation: k.Operation, Key: k.Digest(), Outcome: c.Outcome, Age: c.Age, Err: err, Context: ctx})
+		t.Claimed(ClaimEvent{Operation: k.Operation, Key: k.Digest(), Outcome: c.Outcome, Age: c.Age, Err: err, NeedsOperator: needsOperator, Context: ctx})
 	}
 }
 
@@ -205,11 +212,11 @@ func (t *Trace) ran(ctx context.Context, ex *Execution, elapsed time.Duration, s
 }
 
 // reconciled reports the verdict on r to the Reconciled hook, if it is set.
-func (t *Trace) reconciled(ctx context.Context, r Record, v Verdict, elapsed time.Duration, err error) {
+func (t *Trace) reconciled(ctx context.Context, r Record, v Verdict, elapsed time.Duration, needsOperator bool, err error) {
 	if t.Reconciled != nil {
 		t.Reconciled(ReconcileEvent{
 			Operation: r.Key.Operation, Key: r.Key.Digest(), Attempt: r.Attempt,
-			Verdict: v.String(), Elapsed: elapsed, Err: err, Context: ctx,
+			Verdict: v.String(), Elapsed: elapsed, Err: err, NeedsOperator: needsOperator, Context: ctx,
 		})
 	}
 }

@@ -45,9 +45,6 @@ type ForTxStore[Guard, Config, Store any] interface {
 	NewTxGuard(s Store, c Config) *Guard
 }
 
-// StepExpire is the idempotency.CallEvent.Step of a call that deletes expired records.
-const StepExpire = "expire"
-
 // WindowedPrefix starts the Key.Value of a record that is identified by its request's content. A
 // client cannot send it, because a key in an HTTP header is printable. It is part of the stored
 // format, so its value must not change.
@@ -56,16 +53,3 @@ const WindowedPrefix = "\x1fkeyless-"
 // ExpiryGrace is how long a windowed record in PostgreSQL outlasts its expiry, for duplicates that
 // were delayed.
 const ExpiryGrace = time.Minute
-
-type noReconcilerKey struct{}
-
-// WithoutReconciler marks the context of a trace event about an unknown outcome that the Guard
-// cannot reconcile.
-func WithoutReconciler(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noReconcilerKey{}, true)
-}
-
-// LacksReconciler reports whether ctx comes from WithoutReconciler. It accepts nil.
-func LacksReconciler(ctx context.Context) bool {
-	return ctx != nil && ctx.Value(noReconcilerKey{}) != nil
-}
