@@ -49,6 +49,5 @@ func (internals) ResolveTxConfig(c Config) (Config, error) {
 }
 
 func (internals) NewTxGuard(s txStore, c Config) *Guard {
-	state := &guardState{expiry: newExpirySchedule(s, c.Retention)}
-	return &Guard{txStore: s, records: s, config: c, guardState: state}
+	return &Guard{txStore: s, records: s, config: c, calls: newCaller(c), guardState: newGuardState(s, c)}
 }

@@ -1,6 +1,10 @@
 package idempotency
 
-import "context"
+import (
+	"context"
+
+	"github.com/quorumlock/quorumlock/internal/storecall"
+)
 
 // A recordGetter reads records. It may also implement [Resolver].
 type recordGetter interface {
@@ -19,7 +23,7 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 	if err := k.Validate(); err != nil {
 		return Record{}, Result{}, err
 	}
-	record, err := queryStore(ctx, g, k.Operation, "get", g.defaultRetry(), func(ctx context.Context) (Record, error) {
+	record, err := storecall.Query(ctx, &g.calls, k.Operation, "get", g.defaultRetry(), func(ctx context.Context) (Record, error) {
 		return g.records.Get(ctx, k)
 	})
 	if err != nil || record.State != StateSuccess {
@@ -58,7 +62,7 @@ func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) er
 	if r.Happened {
 		r.Response = g.encodeResult(k, v.result)
 	}
-	return g.callStore(ctx, k.Operation, "resolve", retryPolicy{1, g.config.StoreTimeout}, func(ctx context.Context) error {
+	return g.calls.Do(ctx, k.Operation, "resolve", storecall.Policy{Tries: 1, Timeout: g.config.StoreTimeout}, func(ctx context.Context) error {
 		return resolver.Resolve(ctx, r)
 	})
 }

@@ -146,3 +146,6 @@ func (c Config) validateTx() error {
 	}
 	return errors.Join(errs...)
 }
+
+// replyGrace returns the storecall.Caller.Grace for c, which is short beside leaseMargin.
+func (c *Config) replyGrace() time.Duration { return min(50*time.Millisecond, leaseMargin(c.Lease)/2) }

@@ -1,54 +1,55 @@
 package idempotency
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 var (
 	// ErrInProgress indicates that another call with the same key is running.
 	// It is wrapped in an [*InProgressError], which suggests when to retry.
-	ErrInProgress = errors.New("idempotency: operation in progress")
+	ErrInProgress = storecall.ErrInProgress
 
 	// ErrMismatch indicates that the key was already used for a request with a
 	// different fingerprint. This is a client error; retrying does not help.
-	ErrMismatch = errors.New("idempotency: key already used for a different request")
+	ErrMismatch = storecall.ErrMismatch
 
 	// ErrUnknown indicates that an earlier attempt may or may not have taken
 	// effect. It is wrapped in an [*UnknownError], which reports when a retry
 	// can reconcile the operation again. A transactional Guard also returns it
 	// if its own commit was not confirmed.
-	ErrUnknown = errors.New("idempotency: outcome of an earlier attempt is unknown")
+	ErrUnknown = storecall.ErrUnknown
 
 	// ErrNotReplayable indicates that the operation completed but its response
 	// cannot be returned again, because it was stored as a tombstone (see
 	// [Result.Tombstone]) or cannot be decoded.
-	ErrNotReplayable = errors.New("idempotency: operation completed but its response cannot be replayed")
+	ErrNotReplayable = storecall.ErrNotReplayable
 
 	// ErrLeaseLost indicates that the caller no longer owns the record, because
 	// the record was taken over, completed or deleted. An execution's context
 	// is canceled with a cause that wraps ErrLeaseLost in those cases, and also
 	// when the store is unreachable for so long that the lease may expire.
-	ErrLeaseLost = errors.New("idempotency: lease lost")
+	ErrLeaseLost = storecall.ErrLeaseLost
 
 	// ErrStoreUnavailable indicates that a store call failed or timed out. When [Guard.Do] fails
 	// with it, that call did not execute the operation. In [Info.StoreErr], it can also mean that
 	// the operation was executed but its outcome may not have been stored.
-	ErrStoreUnavailable = errors.New("idempotency: store unavailable")
+	ErrStoreUnavailable = storecall.ErrStoreUnavailable
 
 	// ErrNotFound indicates that the store has no record for the key.
-	ErrNotFound = errors.New("idempotency: record not found")
+	ErrNotFound = storecall.ErrNotFound
 
 	// ErrNotUnknown indicates that a record to resolve is missing, is not UNKNOWN, or has another attempt number.
-	ErrNotUnknown = errors.New("idempotency: cannot resolve: no UNKNOWN record with this key and attempt number")
+	ErrNotUnknown = storecall.ErrNotUnknown
 
 	// ErrInvalid indicates an invalid setting, key or argument. The wrapping
 	// error names the value and the requirement. Nothing was stored.
-	ErrInvalid = errors.New("idempotency: invalid argument")
+	ErrInvalid = storecall.ErrInvalid
 )
 
 const (
@@ -60,26 +61,7 @@ const (
 // runtime.Goexit. Its text is also stored as the record's Reason.
 var errPanicked = errors.New("the run panicked, or ended its goroutine")
 
-// invalidf returns a formatted error that wraps ErrInvalid.
-func invalidf(format string, args ...any) error {
-	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
-}
-
-// contextError returns ctx's error, combined with ctx's cause if the two differ. A cause that matches a
-// sentinel of this package comes from another call, such as an enclosing execution that lost its lease.
-// It is included only as text, so that errors.Is does not attribute it to this call.
-func contextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	for _, own := range []error{ErrInProgress, ErrMismatch, ErrUnknown, ErrNotReplayable, ErrLeaseLost, ErrStoreUnavailable, ErrNotFound, ErrNotUnknown, ErrInvalid} {
-		if errors.Is(cause, own) {
-			return fmt.Errorf("%w: %v", err, cause)
-		}
-	}
-	if errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
+func invalidf(format string, args ...any) error { return storecall.Invalidf(format, args...) }
 
 // An InProgressError reports that another call with the same key is running. It
 // wraps [ErrInProgress]. The record of a transactional Guard is invisible until

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 const (
@@ -63,7 +64,7 @@ func (g *Guard) startExpiry() {
 		return
 	}
 	ctx := context.Background()
-	g.runAfter(ctx, 0, func() {
+	g.calls.After(ctx, 0, func() {
 		pause := g.expiry.interval
 		defer func() { g.expiry.finish(g.config.Clock.Now(), pause) }()
 		if more := g.deleteExpired(ctx); more {
@@ -74,9 +75,9 @@ func (g *Guard) startExpiry() {
 
 // deleteExpired deletes up to expiryBatches batches of expired records, and reports if more may remain.
 func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
-	once := retryPolicy{1, max(g.config.StoreTimeout, expiryTimeout)}
+	once := storecall.Policy{Tries: 1, Timeout: max(g.config.StoreTimeout, expiryTimeout)}
 	for range expiryBatches {
-		n, err := queryStore(ctx, g, "", "expire", once, func(ctx context.Context) (int, error) {
+		n, err := storecall.Query(ctx, &g.calls, "", "expire", once, func(ctx context.Context) (int, error) {
 			return g.expiry.store.DeleteExpired(ctx, expiryBatch)
 		})
 		if err != nil || n < expiryBatch {

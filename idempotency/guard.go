@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // A Guard executes operations once per key and replays their results. Create one with
@@ -21,6 +22,8 @@ type Guard struct {
 	records recordGetter // whichever of store and txStore is set; used by Lookup and Resolve
 	config  Config       // the settings, with defaults applied
 
+	calls storecall.Caller // makes store calls, and counts everything that Wait waits for
+
 	servesHTTP    bool          // this is httpguard's copy of a Guard, whose calls are HTTP requests
 	duplicateWait time.Duration // how long a duplicate waits for the running execution
 	windowed      bool          // this copy of a Guard serves requests without a key, as windowed records
@@ -32,7 +35,6 @@ type Guard struct {
 
 // guardState is the state that a Guard shares with the copies that httpguard makes with other settings.
 type guardState struct {
-	calls   callTracker    // counts the executions, store calls and cleanup that Wait waits for
 	rooms   waitRooms      // duplicates that are waiting for a running execution
 	unknown unknownTracker // unknown records of the latest sweep; used only with Trace.Swept
 	expiry  expirySchedule // when to delete expired records
@@ -93,8 +95,7 @@ func New(s Store, c Config) (*Guard, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	state := &guardState{expiry: newExpirySchedule(s, c.Retention)}
-	return &Guard{store: s, records: s, config: c, guardState: state}, nil
+	return &Guard{store: s, records: s, config: c, calls: newCaller(c), guardState: newGuardState(s, c)}, nil
 }
 
 // A Request describes an operation to be executed by [Guard.Do].
@@ -258,4 +259,29 @@ func newInProgressError(c Claim) *InProgressError {
 		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),
 		Age:        c.Age, StartedAt: c.Record.StartedAt, Attempt: c.Record.Attempt,
 	}
+}
+
+// Wait blocks until the Guard has no executions or store calls in progress. It
+// returns the context's error if ctx is done first.
+//
+// Call Wait during shutdown, before closing the store's connections. An
+// execution can outlive its client, and a call that was canceled while the
+// store was unresponsive cleans up in the background. Interrupting either can
+// leave a key in progress until its lease expires. Wait also waits for the locks
+// that pgstore.Hold keeps after an unconfirmed commit.
+func (g *Guard) Wait(ctx context.Context) error { return g.calls.Wait(ctx) }
+
+// defaultRetry returns the policy for store calls whose outcome matters: 3 tries in StoreTimeout.
+func (g *Guard) defaultRetry() storecall.Policy {
+	return storecall.Policy{Tries: 3, Timeout: g.config.StoreTimeout}
+}
+
+// newGuardState returns the state of a Guard with the settings c, whose records are in s.
+func newGuardState(s recordGetter, c Config) *guardState {
+	return &guardState{expiry: newExpirySchedule(s, c.Retention)}
+}
+
+// newCaller returns the Caller of a Guard with the settings c.
+func newCaller(c Config) storecall.Caller {
+	return storecall.Caller{Tracker: new(storecall.Tracker), Clock: c.Clock, Grace: c.replyGrace(), Trace: c.Trace.called}
 }

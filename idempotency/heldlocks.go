@@ -8,27 +8,28 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // heldLocks keeps the locks of pgstore.Hold, by suspending the Locker.DoAll call that took them in a goroutine.
 type heldLocks struct {
-	leases  context.Context           // canceled when the lease of any lock ends
-	resume  chan struct{}             // closed to let the suspended Locker.DoAll release the locks and return
-	result  chan callResult[struct{}] // receives the error or panic of the Locker.DoAll that holds the locks
-	watcher sync.WaitGroup            // tracks the goroutine that cancels the operation if a lock is lost
+	leases  context.Context                 // canceled when the lease of any lock ends
+	resume  chan struct{}                   // closed to let the suspended Locker.DoAll release the locks and return
+	result  chan storecall.Result[struct{}] // receives the error or panic of the Locker.DoAll that holds the locks
+	watcher sync.WaitGroup                  // tracks the goroutine that cancels the operation if a lock is lost
 }
 
 // acquireLocks calls lock and waits until it holds the locks, or ctx or operation is done. Neither
 // context affects the locks afterward. If it succeeds, the caller must call release.
 func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*heldLocks, error) {
 	if ctx.Err() != nil {
-		return nil, contextError(ctx)
+		return nil, storecall.ContextError(ctx)
 	}
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	wait := lockContext{Context: detached, caller: ctx}
-	h := &heldLocks{resume: make(chan struct{}), result: make(chan callResult[struct{}], 1)}
+	h := &heldLocks{resume: make(chan struct{}), result: make(chan storecall.Result[struct{}], 1)}
 	granted := make(chan context.Context, 1)
-	go sendResult(wait, h.result, func(ctx context.Context) (struct{}, error) {
+	go storecall.Send(wait, h.result, func(ctx context.Context) (struct{}, error) {
 		defer cancel(nil)
 		return struct{}{}, lock(ctx, func(leases context.Context) {
 			granted <- leases
@@ -46,14 +47,14 @@ func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*h
 		cancel(context.Cause(operation))
 	}
 	close(h.resume) // the locks may just have been granted
-	return nil, acquireError(<-h.result, contextError(wait))
+	return nil, acquireError(<-h.result, storecall.ContextError(wait))
 }
 
 var errNotLocked = errors.New("pgstore: Hold: DoAll returned without calling its function")
 
 // acquireError returns the error of a Locker.DoAll that got no locks for pgstore.Hold, or else fallback.
-func acquireError(res callResult[struct{}], fallback error) error {
-	if _, err := res.propagate(); err != nil {
+func acquireError(res storecall.Result[struct{}], fallback error) error {
+	if _, err := res.Propagate(); err != nil {
 		return err
 	}
 	return fallback

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // A leaseCall is one call of Do on a Guard that has a Store, and so owns records under a lease.
@@ -19,11 +20,11 @@ type leaseCall struct {
 // do implements [Guard.Do]: it claims the key, then runs fn, takes over, or answers a duplicate.
 func (c *leaseCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 	if err := ctx.Err(); err != nil {
-		return Result{}, Info{}, contextError(ctx)
+		return Result{}, Info{}, storecall.ContextError(ctx)
 	}
 	g, r := c.guard, c.request
-	g.calls.begin()
-	defer g.calls.end()
+	g.calls.Begin()
+	defer g.calls.End()
 	claim, err := g.claimAndTrace(ctx, r, c)
 	ex := c.ex
 	if err != nil {
@@ -68,7 +69,7 @@ func (c *leaseCall) undoClaim(ctx context.Context) {
 
 // claimRecord claims r's key for owner in the store, with retries, but without the Claimed hook.
 func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim, error) {
-	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
+	return storecall.Query(ctx, &g.calls, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
 		return g.store.Claim(ctx, g.claimRequest(r, owner))
 	})
 }
@@ -79,13 +80,13 @@ func (g *Guard) claimRecord(ctx context.Context, r Request, owner Token) (Claim,
 func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
 	detached := context.WithoutCancel(ctx)
 	abandonCtx := ctx
-	once := retryPolicy{1, g.config.StoreTimeout / 4}
+	once := storecall.Policy{Tries: 1, Timeout: g.config.StoreTimeout / 4}
 	if ctx.Err() != nil {
 		abandonCtx = detached
-		once = retryPolicy{1, g.replyGrace()}
+		once = storecall.Policy{Tries: 1, Timeout: g.calls.Grace}
 	}
 	err := g.abandon(abandonCtx, ex, once)
-	if err != nil && !isDefinite(err) && ctx.Err() != nil {
-		g.runAfter(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
+	if err != nil && !storecall.IsReply(err) && ctx.Err() != nil {
+		g.calls.After(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // takeOver reconciles the earlier attempts, and executes fn only if they certainly had no effect.
@@ -103,7 +104,7 @@ func (g *Guard) complete(ctx context.Context, ex *Execution, r Result, succeeded
 	request := ex.Completion(r)
 	resolver, ok := g.store.(Resolver)
 	mayResolve := ok && succeeded && !g.windowed // a windowed record may be a deliberate repeat's by now
-	return g.callStore(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
+	return g.calls.Do(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
 		_, err := g.store.Complete(ctx, request)
 		if mayResolve && errors.Is(err, ErrLeaseLost) {
 			return g.resolveLate(ctx, resolver, request)
@@ -129,8 +130,8 @@ func (g *Guard) resolveLate(ctx context.Context, resolver Resolver, r CompleteRe
 }
 
 // abandon tells the store that ex had no effect, so that a retry can claim its key at once.
-func (g *Guard) abandon(ctx context.Context, ex *Execution, p retryPolicy) error {
-	return g.callStore(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
+func (g *Guard) abandon(ctx context.Context, ex *Execution, p storecall.Policy) error {
+	return g.calls.Do(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
 		return g.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
 	})
 }
@@ -159,7 +160,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 
 // storeUnknown marks the record of ex UNKNOWN, and allows a takeover after pause. It fails if the record is gone.
 func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
-	return g.callStore(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
+	return g.calls.Do(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
 		return g.store.MarkUnknown(ctx, UnknownRequest{
 			Key: ex.record, Owner: ex.owner, Reason: sanitizeText(reason),
 			Pause: pause, Retention: g.config.Retention,

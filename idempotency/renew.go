@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // renewer renews the lease of one execution. It cancels the execution's context
@@ -112,15 +113,15 @@ func (r *renewer) renew(ctx context.Context) error {
 	c := &r.guard.config
 	sent := c.Clock.Now()
 	r.triedAt = sent
-	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.renewedAt))}
-	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
+	once := storecall.Policy{Tries: 1, Timeout: min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.renewedAt))}
+	err := r.guard.calls.Do(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
 		return r.guard.store.Renew(ctx, RenewRequest{r.ex.record, r.ex.owner, c.Lease, c.Retention})
 	})
 	r.err = err
 	switch {
 	case err == nil:
 		r.renewedAt = sent
-	case isDefinite(err):
+	case storecall.IsReply(err):
 		return err
 	}
 	return nil

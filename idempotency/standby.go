@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // errStandbyStalled is the error of a surplus wait that timed out or was refused; see standbyWaits.
@@ -78,7 +79,7 @@ func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err 
 // record. After stallTimeout, or once ctx is done, the store call continues in the background.
 func (g *Guard) retainRecord(ctx context.Context, tx guardaccess.ReplayTx) {
 	// Ignore the error, because the next failed replay tries again.
-	awaitWithTimeout(ctx, g, g.stallTimeout(), func(ctx context.Context) (struct{}, error) {
+	storecall.AwaitFor(ctx, &g.calls, g.stallTimeout(), func(ctx context.Context) (struct{}, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.config.StoreTimeout)
 		defer cancel()
 		return struct{}{}, tx.Retain(ctx)

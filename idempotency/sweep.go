@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // A SweepReport counts the records processed by [Guard.Sweep], by outcome. For
@@ -46,12 +48,12 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	if hook != nil {
 		var err error
 		previous := g.unknown.latest()
-		unknown, err = await(ctx, g, func(ctx context.Context) (keySet, error) { return listUnknown(ctx, g.store, lister, previous) })
+		unknown, err = storecall.Await(ctx, &g.calls, func(ctx context.Context) (keySet, error) { return listUnknown(ctx, g.store, lister, previous) })
 		if err != nil {
 			return report, listError(ctx, err)
 		}
 	}
-	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
+	due, err := storecall.Await(ctx, &g.calls, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
 	if err != nil {
 		return report, listError(ctx, err)
 	}
@@ -72,7 +74,7 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 // listError attributes a failed listing to ctx if it is done, and otherwise to the store.
 func listError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("idempotency: list: %w: %w", contextError(ctx), err)
+		return fmt.Errorf("idempotency: list: %w: %w", storecall.ContextError(ctx), err)
 	}
 	return fmt.Errorf("%w: list: %w", ErrStoreUnavailable, err)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // A txStore begins the transactions of a transactional Guard, and claims keys in them.
@@ -38,8 +39,8 @@ func (c *txCall) do(ctx context.Context, fn Func) (Result, Info, error) {
 		return Result{}, Info{}, err
 	}
 	g := c.guard
-	g.calls.begin()
-	defer g.calls.end()
+	g.calls.Begin()
+	defer g.calls.End()
 	c.caller = ctx
 	c.arrived = g.config.Clock.Now()
 	claim, err := c.begin(ctx)
@@ -62,7 +63,7 @@ func (c *txCall) validate(ctx context.Context) error {
 	case outer != nil && outer.Running() != nil:
 		return invalidf("nested Do: a second transaction would commit separately and could deadlock the pool; write through the enclosing one")
 	case ctx.Err() != nil:
-		return contextError(ctx)
+		return storecall.ContextError(ctx)
 	}
 	return nil
 }
@@ -173,7 +174,7 @@ func (c *txCall) rollback(ctx context.Context, tx guardaccess.Tx) error {
 func (c *txCall) end(ctx context.Context, step string, call func(context.Context) error) error {
 	g := c.guard
 	begun := g.config.Clock.Now()
-	_, err := awaitWithTimeout(ctx, g, g.config.StoreTimeout, func(ctx context.Context) (struct{}, error) {
+	_, err := storecall.AwaitFor(ctx, &g.calls, g.config.StoreTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, call(ctx)
 	})
 	g.config.Trace.called(ctx, c.request.Key.Operation, step, 1, g.config.Clock.Now().Lower(begun), err)

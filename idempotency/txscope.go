@@ -188,7 +188,7 @@ func (s *txScope) releaseLocks(outcome txOutcome) {
 		return
 	}
 	if outcome == maybeCommitting {
-		s.guard.runAfter(context.Background(), uncertainHold, s.locks.release)
+		s.guard.calls.After(context.Background(), uncertainHold, s.locks.release)
 		return
 	}
 	s.locks.release()

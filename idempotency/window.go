@@ -18,6 +18,7 @@ func (g *Guard) withWindow(window time.Duration) *Guard {
 	view.config.Retention = window
 	view.config.UnknownRetry = window
 	view.config.Reconciler = nil
+	view.calls.Grace = view.config.replyGrace()
 	if g.txStore == nil {
 		view.config.StoreTimeout = min(g.config.StoreTimeout, window/2)
 	}
