@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // A graceContext ignores a client's disconnect until a fixed time after the context's creation. SubmitOnce
@@ -29,7 +29,7 @@ func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context
 	held, endGrace := context.WithDeadline(context.Background(), until)
 	c := &graceContext{done: make(chan struct{})}
 	//lint:ignore SA1029 the Gin adapter needs a string
-	c.Context = context.WithValue(parent, guardaccess.ParentKey, [2]context.Context{c, parent})
+	c.Context = context.WithValue(parent, txscope.ParentKey, [2]context.Context{c, parent})
 	context.AfterFunc(parent, func() {
 		defer close(c.done)
 		c.err = parent.Err()

@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // problemForError returns the problem for a request that was neither executed nor replayed.
@@ -33,7 +33,7 @@ func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempo
 		return replayUnavailableProblem(tombstone.Header.Get("Location"))
 	case errors.Is(err, idempotency.ErrInvalid):
 		return misconfiguredProblem()
-	case errors.Is(err, guardaccess.ErrNotReplicated):
+	case errors.Is(err, txscope.ErrNotReplicated):
 		return c.notStoredProblem()
 	}
 	return c.storeUnavailableProblem() // also reached if the client disconnected

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
 // serveKeyless handles a request that has a guarded method but no key. If Required is set, it
@@ -17,7 +18,7 @@ func (i *idempotent) serveKeyless(w http.ResponseWriter, r *http.Request, next h
 		return
 	}
 	i.offerToSubmitOnce(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		hasWindow := i.windowGuard != nil && RunOf(r.Context()) == nil
+		hasWindow := i.KeylessWindow > 0 && RunOf(r.Context()) == nil
 		if !hasWindow && !i.transactional {
 			next.ServeHTTP(w, r)
 			return
@@ -42,7 +43,7 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	}
 	defer removeUploads(r, r.MultipartForm)
 	buffered := r.Body.(*bufferedBody)
-	c := guardCall{guard: i.windowGuard, keyless: true}
+	c := guardCall{Options: guardcall.Options{Wait: i.Wait, Window: i.KeylessWindow, SharedDeadline: true}, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
 	rewindBody(r, buffered) // for Operation
 	// Add the path, which can name the resource: a custom Operation and Fingerprint may both omit it.

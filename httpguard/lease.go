@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
 // runWithLease serves a request for a guard without transactions. It runs next under a lease on c's key, and stores
@@ -14,7 +14,7 @@ import (
 func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	c.RunDegraded = i.RunDegraded
 	rec := newRecorder(w, i.MaxResponse)
-	result, info, err := c.guard.Do(r.Context(), c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+	result, info, err := i.guard.DoWith(r.Context(), c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		if ex.Degraded {
 			rec.Header().Set(degradedHeader, "true")
 		}
@@ -34,7 +34,7 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.status))
 		}
 		if rec.status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
-			return i.encodeResponse(rec), guardaccess.ErrReject
+			return i.encodeResponse(rec), guardcall.ErrReject
 		}
 		return i.encodeResponse(rec), nil
 	})

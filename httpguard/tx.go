@@ -7,7 +7,8 @@ import (
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // runInTx runs next in a transaction that also stores its response, and answers once that has
@@ -16,9 +17,9 @@ func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall
 	rec := newTxRecorder(w, i.MaxResponse)
 	ctx, removeKept := keepUploads(r.Context())
 	defer removeKept()
-	result, info, err := c.guard.Do(ctx, c.Request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+	result, info, err := i.guard.DoWith(ctx, c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		ending := i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
-		if ending != nil && ending != guardaccess.ErrReject {
+		if ending != nil && ending != guardcall.ErrReject {
 			return idempotency.Result{}, ending
 		}
 		result := i.encodeResponse(rec)
@@ -39,7 +40,7 @@ const maxUnstored = 64 << 20
 
 // runUnrecorded runs next in a transaction for a keyless request, without checking for duplicates.
 func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
-	c := guardCall{guard: i.guard, keyless: true}
+	c := guardCall{Options: guardcall.Options{NoRecord: true, SharedDeadline: true}, keyless: true}
 	_, r, ok := bufferOrReject(w, r, i.MaxBody, i.DocsURL) // a slow client must not hold a connection
 	if !ok {
 		return
@@ -49,9 +50,9 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	ctx, removeKept := keepUploads(r.Context())
 	defer removeKept()
 	buffered := r.Body.(*bufferedBody)
-	operation := shortenKeyPart(i.Operation(r))
+	c.Key = i.scopeKey(r, principal, "")
 	rewindUnlessReplaced(r, buffered)
-	info, err := guardInternals.DoUnrecorded(ctx, c.guard, operation, shortenKeyPart(principal),
+	_, info, err := i.guard.DoWith(ctx, c.Request, c.Options,
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
 		})
@@ -63,7 +64,7 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 }
 
 // chooseEnding tells the guard how to end the transaction of a handler that has returned. It returns
-// nil to commit, guardaccess.ErrReject to commit only the record, or the reason to roll back.
+// nil to commit, guardcall.ErrReject to commit only the record, or the reason to roll back.
 func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	switch {
 	case rec.status == 0 && isEchoOrGin(rec.w):
@@ -89,7 +90,7 @@ func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
 	case success:
 		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.status))
 	case effect == Final && !c.keyless:
-		return guardaccess.ErrReject
+		return guardcall.ErrReject
 	case effect == NoEffect:
 		return idempotency.NoEffect(statusError(rec.status))
 	}
@@ -116,24 +117,24 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 		retractSuccess(w)
 	}
 	cause, isMistake := errors.AsType[mistake](err)
-	holdMistake, misusedHold := errors.AsType[guardaccess.HoldMistake](err)
+	holdMistake, misusedHold := errors.AsType[txscope.HoldMistake](err)
 	_, reportedFailure := errors.AsType[statusError](err)
 	switch {
-	case errors.Is(err, guardaccess.ErrEnded):
+	case errors.Is(err, txscope.ErrEnded):
 		txEndedProblem().write(w, r, i.DocsURL)
 	case misusedHold:
 		rolledBackProblem(mistake(holdMistake)).write(w, r, i.DocsURL)
-	case errors.Is(err, guardaccess.ErrLockEnded):
+	case errors.Is(err, txscope.ErrLockEnded):
 		c.lockEndedProblem().write(w, r, i.DocsURL)
 	case err == nil, reportedFailure:
 		rec.finish()
-	case errors.Is(err, guardaccess.ErrTimeout):
+	case errors.Is(err, txscope.ErrTimeout):
 		rolledBackProblem("exceeded ExecTimeout").write(w, r, i.DocsURL)
-	case errors.Is(err, guardaccess.ErrStatementFailed):
+	case errors.Is(err, txscope.ErrStatementFailed):
 		rolledBackProblem("reported success after a failed statement").write(w, r, i.DocsURL)
 	case isMistake:
 		rolledBackProblem(cause).write(w, r, i.DocsURL)
-	case errors.Is(err, guardaccess.ErrCommitRefused):
+	case errors.Is(err, txscope.ErrCommitRefused):
 		c.commitRefusedProblem().write(w, r, i.DocsURL)
 	default:
 		c.notStoredProblem().write(w, r, i.DocsURL)

@@ -6,7 +6,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
-// A recordGetter reads records. It may also implement [Resolver].
+// A recordGetter reads records. It may also implement [Resolver] and expiredDeleter.
 type recordGetter interface {
 	Get(ctx context.Context, k Key) (Record, error)
 }
@@ -23,7 +23,7 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 	if err := k.Validate(); err != nil {
 		return Record{}, Result{}, err
 	}
-	record, err := storecall.Query(ctx, &g.calls, k.Operation, "get", g.defaultRetry(), func(ctx context.Context) (Record, error) {
+	record, err := storecall.Query(ctx, &g.calls, k.Operation, "get", g.config.defaultRetry(), func(ctx context.Context) (Record, error) {
 		return g.records.Get(ctx, k)
 	})
 	if err != nil || record.State != StateSuccess {
@@ -60,7 +60,7 @@ func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) er
 	}
 	r := Resolution{Key: k, Attempt: attempt, Happened: v.kind == happened, Retention: g.config.Retention}
 	if r.Happened {
-		r.Response = g.encodeResult(k, v.result)
+		r.Response = g.config.encodeResult(k, v.result, nil)
 	}
 	return g.calls.Do(ctx, k.Operation, "resolve", storecall.Policy{Tries: 1, Timeout: g.config.StoreTimeout}, func(ctx context.Context) error {
 		return resolver.Resolve(ctx, r)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
 // A Config configures a [Guard] from [New]. The zero value is valid, but most
@@ -118,33 +119,9 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// withTxDefaults returns c with the defaults of a transactional Guard in its unset fields. Only
-// StoreTimeout differs from withDefaults: if unset, it becomes at least ExecTimeout.
-func (c Config) withTxDefaults() Config {
-	full := c.withDefaults()
-	if c.StoreTimeout == 0 {
-		// A claim may have to wait for a connection until another execution ends.
-		full.StoreTimeout = max(full.StoreTimeout, full.ExecTimeout)
-	}
-	return full
-}
-
-// validateTx returns an error listing the invalid settings of a transactional Guard, as fields of
-// pgstore.TxConfig. c must come from withTxDefaults.
-func (c Config) validateTx() error {
-	var errs []error
-	check := func(name string, d time.Duration) {
-		if d < time.Millisecond {
-			errs = append(errs, invalidf("TxConfig.%s is %v: want at least 1ms, or 0 for the default", name, d))
-		}
-	}
-	check("Retention", c.Retention)
-	check("ExecTimeout", c.ExecTimeout)
-	check("StoreTimeout", c.StoreTimeout)
-	if c.MaxResponse < 0 {
-		errs = append(errs, invalidf("TxConfig.MaxResponse is %d: want a positive size, or 0 for the default", c.MaxResponse))
-	}
-	return errors.Join(errs...)
+// defaultRetry returns the policy for store calls whose outcome matters: 3 tries in StoreTimeout.
+func (c *Config) defaultRetry() storecall.Policy {
+	return storecall.Policy{Tries: 3, Timeout: c.StoreTimeout}
 }
 
 // replyGrace returns the storecall.Caller.Grace for c, which is short beside leaseMargin.

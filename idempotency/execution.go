@@ -26,7 +26,7 @@ type Execution struct {
 	// effects. See [Request.RunDegraded].
 	Degraded bool
 
-	guard       *Guard            // the Guard that runs the execution
+	call        *Call             // the call that runs the execution
 	record      Key               // key of the stored record; differs from Key if the record is windowed
 	owner       Token             // proves ownership of the record to the store
 	fingerprint fingerprint.Print // identifies the request's content
@@ -34,31 +34,26 @@ type Execution struct {
 	reconciled  bool              // earlier attempts had no effect, or their window has ended
 }
 
-// newExecution returns an execution of r with a new owner token.
-func (g *Guard) newExecution(r Request) *Execution {
-	return &Execution{Key: g.executionKey(r.Key), guard: g, record: r.Key, owner: NewToken(), fingerprint: r.Fingerprint}
-}
-
 // Completion returns the request that stores r as the execution's result. It is
 // for stores that can complete a record in the caller's transaction; see
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
 func (ex *Execution) Completion(r Result) CompleteRequest {
 	return CompleteRequest{
-		Key: ex.record, Owner: ex.owner, Response: ex.guard.encodeResult(ex.record, r),
-		Retention: ex.guard.config.Retention, Fingerprint: ex.fingerprint,
+		Key: ex.record, Owner: ex.owner, Response: ex.call.Encode(r),
+		Retention: ex.call.Config.Retention, Fingerprint: ex.fingerprint,
 		Attempt: max(ex.Attempt, 1), StartedAt: ex.startedAt,
 	}
 }
 
 // encodeResult returns the stored form of r, or of a tombstone if r exceeds Config.MaxResponse.
-func (g *Guard) encodeResult(k Key, r Result) []byte {
-	if len(r.Response) > g.config.MaxResponse {
+func (c *Config) encodeResult(k Key, r Result, mark func([]byte) []byte) []byte {
+	if len(r.Response) > c.MaxResponse {
 		r = Result{Tombstone: true}
 	}
-	if g.markResponse != nil {
-		r.Response = g.markResponse(r.Response)
+	if mark != nil {
+		r.Response = mark(r.Response)
 	}
-	return g.config.Seal.encodeResult(k, r)
+	return c.Seal.encodeResult(k, r)
 }
 
 // String returns the operation name, key digest and attempt number, for use in

@@ -3,9 +3,9 @@ package idempotency
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
@@ -17,85 +17,14 @@ import (
 // expired records, or while a transactional Guard keeps locks after an unconfirmed commit or extends
 // the record of a failed replay; see [Guard.Wait].
 type Guard struct {
-	store   Store        // nil if the Guard is transactional
-	txStore txStore      // nil unless the Guard is transactional
-	records recordGetter // whichever of store and txStore is set; used by Lookup and Resolve
+	driver  Driver       // claims keys and stores outcomes
+	records recordGetter // the driver's records, for Lookup, Resolve and Sweep
 	config  Config       // the settings, with defaults applied
 
-	calls storecall.Caller // makes store calls, and counts everything that Wait waits for
-
-	servesHTTP    bool          // this is httpguard's copy of a Guard, whose calls are HTTP requests
-	duplicateWait time.Duration // how long a duplicate waits for the running execution
-	windowed      bool          // this copy of a Guard serves requests without a key, as windowed records
-
-	markResponse func([]byte) []byte // if not nil, adds httpguard's mark to each response that is stored
-
-	*guardState
-}
-
-// guardState is the state that a Guard shares with the copies that httpguard makes with other settings.
-type guardState struct {
-	rooms   waitRooms      // duplicates that are waiting for a running execution
-	unknown unknownTracker // unknown records of the latest sweep; used only with Trace.Swept
-	expiry  expirySchedule // when to delete expired records
-	turns   poolTurns      // limits the connections in use; used only with txStore
-	standby standbyWaits   // replays that are waiting for a standby; used only with txStore
-}
-
-// New returns a Guard that keeps its records in s. It returns an error wrapping
-// [ErrInvalid] if s is nil or c contains invalid settings.
-//
-// If s has a method like [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.DeleteExpired],
-// the Guard calls it in the background, about once a minute while it receives requests. A wrapper
-// of such a store must keep that method. Only [Trace.Called] reports a failure.
-//
-// # Leases and reconciliation
-//
-// The record of each key moves through these states:
-//
-//	(none) ──claim──▶ IN_PROGRESS ──complete──▶ SUCCESS ──retention──▶ (none)
-//	   ▲                 │   ▲
-//	   ├────no effect────┤   │ claim after the lease or retry delay:
-//	   │                 ▼   │ take over and reconcile first
-//	   └──resolved─── UNKNOWN ───resolved───▶ SUCCESS
-//
-// The call that claimed a record is its owner. IN_PROGRESS is ambiguous: the owner may be running,
-// may have crashed, or may have succeeded without storing its result. The owner therefore holds a
-// lease, measured on the store's clock, and renews it while running. If the lease expires, one
-// retry takes over the record and calls the [Reconciler], which checks the application's source of
-// truth:
-//
-//   - If the operation took effect, its result is stored and replayed.
-//   - If it did not, the operation is executed.
-//   - If the outcome cannot be determined, the record becomes UNKNOWN. An
-//     operator can list such records and resolve them with [Guard.Resolve].
-//     If the interrupted execution succeeds after all, its result resolves the
-//     record, provided that s implements [Resolver].
-//
-// A failed execution may already have taken effect, so an error frees the key
-// only if it is marked with [NoEffect].
-//
-// # Limitations
-//
-// A store can lose records, for example through a restart or a failover to a
-// lagging replica. The next retry then executes the operation again. If
-// duplicates are unacceptable, also enforce a database constraint, such as a
-// unique index on the user and idempotency key. The record and the operation's
-// own writes are not committed atomically unless they share a PostgreSQL
-// transaction; see
-// [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
-//
-// A lease does not prevent stale writes. An execution's context is canceled when its lease is lost,
-// but that may be too late, and a paused process cannot observe the cancellation.
-func New(s Store, c Config) (*Guard, error) {
-	if s == nil {
-		return nil, invalidf("store is nil")
-	}
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
-	return &Guard{store: s, records: s, config: c, calls: newCaller(c), guardState: newGuardState(s, c)}, nil
+	calls   storecall.Caller // makes store calls, and counts everything that Wait waits for
+	rooms   waitRooms        // duplicates that are waiting for a running execution
+	unknown unknownTracker   // unknown records of the latest sweep; used only with Trace.Swept
+	expiry  expirySchedule   // when to delete expired records
 }
 
 // A Request describes an operation to be executed by [Guard.Do].
@@ -224,41 +153,7 @@ type Info struct {
 //   - It returns [ErrInvalid] if it is called with the context of another
 //     transactional execution that is still running.
 func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error) {
-	if err := r.validate(); err != nil {
-		return Result{}, Info{}, err
-	}
-	r.Key = g.recordKey(r.Key)
-	if g.txStore != nil {
-		return (&txCall{guard: g, request: r}).do(ctx, fn)
-	}
-	return (&leaseCall{guard: g, request: r}).do(ctx, fn)
-}
-
-// answerDuplicate returns the results of Do for a claim that did not make the caller the owner.
-func (g *Guard) answerDuplicate(k Key, claim Claim) (Result, Info, error) {
-	info := Info{Outcome: claim.Outcome, Attempt: claim.Record.Attempt, Stored: true}
-	switch claim.Outcome {
-	case Replay:
-		result, err := g.config.Seal.decodeResult(k, claim.Record.Response)
-		if err == nil && result.Tombstone {
-			err = ErrNotReplayable
-		}
-		info.Replayed = err == nil
-		return result, info, err
-	case Mismatch:
-		return Result{}, info, ErrMismatch
-	case Undecided:
-		return Result{}, info, &UnknownError{claim.Record.Reason, claim.Left, claim.Record.Attempt}
-	}
-	return Result{}, info, newInProgressError(claim)
-}
-
-// newInProgressError returns the error for a claim on a record leased by another owner.
-func newInProgressError(c Claim) *InProgressError {
-	return &InProgressError{
-		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),
-		Age:        c.Age, StartedAt: c.Record.StartedAt, Attempt: c.Record.Attempt,
-	}
+	return g.DoWith(ctx, r, guardcall.Options{}, fn)
 }
 
 // Wait blocks until the Guard has no executions or store calls in progress. It
@@ -270,18 +165,3 @@ func newInProgressError(c Claim) *InProgressError {
 // leave a key in progress until its lease expires. Wait also waits for the locks
 // that pgstore.Hold keeps after an unconfirmed commit.
 func (g *Guard) Wait(ctx context.Context) error { return g.calls.Wait(ctx) }
-
-// defaultRetry returns the policy for store calls whose outcome matters: 3 tries in StoreTimeout.
-func (g *Guard) defaultRetry() storecall.Policy {
-	return storecall.Policy{Tries: 3, Timeout: g.config.StoreTimeout}
-}
-
-// newGuardState returns the state of a Guard with the settings c, whose records are in s.
-func newGuardState(s recordGetter, c Config) *guardState {
-	return &guardState{expiry: newExpirySchedule(s, c.Retention)}
-}
-
-// newCaller returns the Caller of a Guard with the settings c.
-func newCaller(c Config) storecall.Caller {
-	return storecall.Caller{Tracker: new(storecall.Tracker), Clock: c.Clock, Grace: c.replyGrace(), Trace: c.Trace.called}
-}

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -104,7 +104,7 @@ func TestFailedHoldLeavesTransactionUsable(t *testing.T) {
 }
 
 func TestLostLeaseCancelsOperation(t *testing.T) {
-	for _, result := range []error{nil, guardaccess.ErrReject, io.EOF} {
+	for _, result := range []error{nil, guardcall.ErrReject, io.EOF} {
 		testHold(t, func(t *testing.T, f *holdFixture) {
 			wantError(t, f.operate(t, func(ctx context.Context) error {
 				pgstore.AfterCommit(ctx, f.db.logging("after"))

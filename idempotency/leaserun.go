@@ -6,116 +6,97 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
-// takeOver reconciles the earlier attempts, and executes fn only if they certainly had no effect.
-func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Instant, before Record, fn Func) (Result, Info, error) {
+// Start starts renewing the lease. After a takeover, it reconciles the earlier attempts.
+func (l *lease) Start(ctx context.Context, claim Claim) (context.Context, *Ending) {
+	l.running, l.stopRenewal = l.startRenewal(ctx)
+	if claim.Outcome == Takeover {
+		return l.running, l.takeOver(ctx, claim.Record)
+	}
+	return l.running, nil
+}
+
+// takeOver reconciles the earlier attempts, and returns nil if they certainly had no effect.
+// Otherwise it stores the verdict, which ends the call.
+func (l *lease) takeOver(ctx context.Context, before Record) *Ending {
+	ex := l.ex
+	ex.Takeover = true
 	ex.fingerprint = before.Fingerprint // may be one of the request's Alternates
-	info := Info{Outcome: Takeover, Attempt: ex.Attempt}
-	detached := context.WithoutCancel(ctx)
-	run, stop := g.startRenewal(detached, ex, claimed)
 	answered := false
 	defer func() {
-		stop()
 		if !answered {
-			g.markUnknown(detached, ex, "the Reconciler panicked", g.config.UnknownRetry)
+			l.stopRenewal()
+			l.markUnknown(ctx, "the Reconciler panicked", l.Config.UnknownRetry)
 		}
 	}()
-	verdict := g.reconcile(run, before)
+	verdict := l.reconcile(l.running, before)
 	answered = true
-	if verdict.kind == didNotHappen && run.Err() != nil {
-		verdict = CannotTell(context.Cause(run).Error())
+	if verdict.kind == didNotHappen && l.running.Err() != nil {
+		verdict = CannotTell(context.Cause(l.running).Error())
 	}
-	switch verdict.kind {
-	case happened:
-		stop()
-		info.Replayed = true
-		info.StoreErr = g.complete(detached, ex, verdict.result, false)
-		info.Stored = info.StoreErr == nil
-		if verdict.result.Tombstone {
-			info.Replayed = false
-			return verdict.result, info, ErrNotReplayable
-		}
-		return verdict.result, info, nil
-	case didNotHappen:
+	if verdict.kind == didNotHappen {
 		ex.reconciled = true
-		return g.runAndStore(detached, run, stop, ex, fn)
+		return nil
 	}
-	stop()
-	info.StoreErr = g.markUnknown(detached, ex, verdict.reason, g.config.UnknownRetry)
-	info.Stored = info.StoreErr == nil
-	return Result{}, info, &UnknownError{verdict.reason, g.config.UnknownRetry, ex.Attempt}
+	l.stopRenewal()
+	if verdict.kind == cannotTell {
+		storeErr := l.markUnknown(ctx, verdict.reason, l.Config.UnknownRetry)
+		return &Ending{Err: &UnknownError{verdict.reason, l.Config.UnknownRetry, ex.Attempt}, StoreErr: storeErr}
+	}
+	end := &Ending{Result: verdict.result, StoreErr: l.complete(ctx, verdict.result, false)}
+	if verdict.result.Tombstone {
+		end.Err = ErrNotReplayable
+	}
+	return end
 }
 
-// run executes fn while renewing the lease of ex, and stores the outcome.
-func (g *Guard) run(ctx context.Context, ex *Execution, claimed clock.Instant, fn Func) (Result, Info, error) {
-	detached := context.WithoutCancel(ctx)
-	run, stop := g.startRenewal(detached, ex, claimed)
-	return g.runAndStore(detached, run, stop, ex, fn)
-}
-
-// runAndStore calls fn, stops lease renewal, and stores the outcome. It passes
-// the run context to fn and uses the detached context for store calls.
-func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Execution, fn Func) (Result, Info, error) {
-	info := Info{Outcome: Created, Attempt: ex.Attempt, Ran: true, Degraded: ex.Degraded}
-	if ex.Takeover {
-		info.Outcome = Takeover
-	}
-	begun := g.config.Clock.Now()
-	returned := false
-	// Use a flag instead of recover, to keep a panic's stack trace and detect runtime.Goexit.
-	defer func() {
-		elapsed := g.config.Clock.Now().Lower(begun)
-		stop()
-		if !returned {
-			err := g.markUnknown(detached, ex, errPanicked.Error(), g.pauseAfterFailure())
-			g.config.Trace.ran(detached, ex, elapsed, err == nil, errPanicked)
-		}
-	}()
-	result, err := fn(run, ex)
-	returned = true
-	if cause := context.Cause(run); errors.Is(err, context.Canceled) && cause != nil && !errors.Is(err, cause) {
+// Finish stops the renewal, and stores the outcome.
+func (l *lease) Finish(ctx context.Context, result Result, err error) Ending {
+	if cause := context.Cause(l.running); errors.Is(err, context.Canceled) && cause != nil && !errors.Is(err, cause) {
 		err = fmt.Errorf("%w: %w", err, cause) // drivers report only that the context was canceled
 	}
-	elapsed := g.config.Clock.Now().Lower(begun)
-	stop()
+	l.stopRenewal()
+	end := Ending{Result: result, Err: err}
 	switch {
 	case err == nil:
-		info.StoreErr = g.complete(detached, ex, result, true)
-	case err == guardaccess.ErrReject:
-		info.StoreErr = g.complete(detached, ex, result, false)
-		err = nil
+		end.StoreErr = l.complete(ctx, result, true)
+	case err == guardcall.ErrReject:
+		end.StoreErr = l.complete(ctx, result, false)
+		end.Err = nil
+	case err == errPanicked:
+		end.StoreErr = l.markUnknown(ctx, err.Error(), l.pauseAfterFailure())
 	case hadNoEffect(err):
-		info.StoreErr = g.abandon(detached, ex, g.defaultRetry())
+		end.StoreErr = l.abandon(ctx, l.ex, l.Config.defaultRetry())
 	default:
-		info.StoreErr = g.markUnknown(detached, ex, "the run failed: "+err.Error(), g.pauseAfterFailure())
+		end.StoreErr = l.markUnknown(ctx, "the run failed: "+err.Error(), l.pauseAfterFailure())
 	}
-	info.Stored = info.StoreErr == nil
-	g.config.Trace.ran(detached, ex, elapsed, info.Stored, err)
-	return result, info, maskNoEffect(err)
+	return end
 }
 
-// complete stores r as the result of ex, which marks its record SUCCESS. succeeded says that ex
-// itself took effect. Only then may r resolve a record that a retry has made UNKNOWN.
-func (g *Guard) complete(ctx context.Context, ex *Execution, r Result, succeeded bool) error {
-	request := ex.Completion(r)
-	resolver, ok := g.store.(Resolver)
-	mayResolve := ok && succeeded && !g.windowed // a windowed record may be a deliberate repeat's by now
-	return g.calls.Do(ctx, ex.Key.Operation, "complete", g.defaultRetry(), func(ctx context.Context) error {
-		_, err := g.store.Complete(ctx, request)
+// Close stops the renewal, in case Finish has panicked on the operation's error.
+func (l *lease) Close() { l.stopRenewal() }
+
+// complete stores r as the result, which marks the record SUCCESS. succeeded says that this
+// execution took effect. Only then may r resolve a record that a retry has made UNKNOWN.
+func (l *lease) complete(ctx context.Context, r Result, succeeded bool) error {
+	request := l.ex.Completion(r)
+	resolver, ok := l.store.(Resolver)
+	mayResolve := ok && succeeded && l.Window == 0 // a windowed record may be a deliberate repeat's by now
+	return l.Calls.Do(ctx, l.ex.Key.Operation, "complete", l.Config.defaultRetry(), func(ctx context.Context) error {
+		_, err := l.store.Complete(ctx, request)
 		if mayResolve && errors.Is(err, ErrLeaseLost) {
-			return g.resolveLate(ctx, resolver, request)
+			return l.resolveLate(ctx, resolver, request)
 		}
 		return err
 	})
 }
 
 // resolveLate stores r in a record that has another owner, if that is UNKNOWN and has the same fingerprint.
-func (g *Guard) resolveLate(ctx context.Context, resolver Resolver, r CompleteRequest) error {
-	record, err := g.store.Get(ctx, r.Key)
+func (l *lease) resolveLate(ctx context.Context, resolver Resolver, r CompleteRequest) error {
+	record, err := l.store.Get(ctx, r.Key)
 	if err != nil {
 		return err
 	}
@@ -130,40 +111,40 @@ func (g *Guard) resolveLate(ctx context.Context, resolver Resolver, r CompleteRe
 }
 
 // abandon tells the store that ex had no effect, so that a retry can claim its key at once.
-func (g *Guard) abandon(ctx context.Context, ex *Execution, p storecall.Policy) error {
-	return g.calls.Do(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
-		return g.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
+func (l *lease) abandon(ctx context.Context, ex *Execution, p storecall.Policy) error {
+	return l.Calls.Do(ctx, ex.Key.Operation, "abandon", p, func(ctx context.Context) error {
+		return l.store.Abandon(ctx, AbandonRequest{ex.record, ex.owner, ex.reconciled})
 	})
 }
 
 // pauseAfterFailure returns the delay before a failed execution's takeover: zero with a Reconciler.
-func (g *Guard) pauseAfterFailure() time.Duration {
-	if g.config.Reconciler != nil {
+func (l *lease) pauseAfterFailure() time.Duration {
+	if l.Config.Reconciler != nil {
 		return 0
 	}
-	return g.config.UnknownRetry
+	return l.Config.UnknownRetry
 }
 
 // markUnknown marks the record UNKNOWN and allows a takeover after pause. It recreates a record
 // that the store has lost, because the next attempt would otherwise execute without reconciling.
-func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
-	err := g.storeUnknown(ctx, ex, reason, pause)
-	if !errors.Is(err, ErrLeaseLost) || ex.Degraded {
+func (l *lease) markUnknown(ctx context.Context, reason string, pause time.Duration) error {
+	err := l.storeUnknown(ctx, reason, pause)
+	if !errors.Is(err, ErrLeaseLost) || l.ex.Degraded {
 		return err
 	}
-	claim, failure := g.claimRecord(ctx, Request{Key: ex.record, Fingerprint: ex.fingerprint}, ex.owner)
+	claim, failure := l.claimRecord(ctx, l.claimRequest(Request{Key: l.ex.record, Fingerprint: l.ex.fingerprint}, l.ex.owner))
 	if failure != nil || !claim.grantsOwnership() {
 		return err // the record could not be reclaimed
 	}
-	return g.storeUnknown(ctx, ex, reason, pause)
+	return l.storeUnknown(ctx, reason, pause)
 }
 
-// storeUnknown marks the record of ex UNKNOWN, and allows a takeover after pause. It fails if the record is gone.
-func (g *Guard) storeUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
-	return g.calls.Do(ctx, ex.Key.Operation, "unknown", g.defaultRetry(), func(ctx context.Context) error {
-		return g.store.MarkUnknown(ctx, UnknownRequest{
-			Key: ex.record, Owner: ex.owner, Reason: sanitizeText(reason),
-			Pause: pause, Retention: g.config.Retention,
+// storeUnknown marks the record UNKNOWN, and allows a takeover after pause. It fails if the record is gone.
+func (l *lease) storeUnknown(ctx context.Context, reason string, pause time.Duration) error {
+	return l.Calls.Do(ctx, l.ex.Key.Operation, "unknown", l.Config.defaultRetry(), func(ctx context.Context) error {
+		return l.store.MarkUnknown(ctx, UnknownRequest{
+			Key: l.ex.record, Owner: l.ex.owner, Reason: sanitizeText(reason),
+			Pause: pause, Retention: l.Config.Retention,
 		})
 	})
 }

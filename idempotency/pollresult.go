@@ -27,24 +27,18 @@ func (s pollResult) pause() time.Duration {
 // lost, so that they must not execute. last is the previous poll, and claim the new one, received at now.
 //
 // If the record is missing or replaced, its owner has normally freed it after an execution without
-// effect. That is assumed unless nearly Config.Retention has passed since the record's last known
-// renewal (the last poll, for a transactional Guard) or, with a Store, the last poll failed.
-func (g *Guard) mayHaveVanished(last pollResult, claim Claim, now clock.Instant) bool {
+// effect. That is assumed only while the session is certain that the store would have kept it.
+func (c *Call) mayHaveVanished(last pollResult, claim Claim, now clock.Instant) bool {
 	before, after := last.claim.Record, claim.Record
 	unfinished := claim.Outcome == InProgress || claim.Outcome == Takeover
 	recreated := !after.StartedAt.Equal(before.StartedAt)
-	unreconciled := g.windowed && after.Attempt != before.Attempt
+	unreconciled := c.Window > 0 && after.Attempt != before.Attempt
 	replaced := unfinished && (recreated || unreconciled)
 	if claim.Outcome != Created && !replaced {
 		return false
 	}
-
-	lifetime := g.config.Retention - leaseMargin(g.config.Retention)
-	if g.txStore != nil { // a record is lost only together with its effects
-		return now.Upper(last.sent) >= lifetime
-	}
-	sinceRenewal := g.config.Lease - last.claim.Left + now.Upper(last.sent)
-	return last.pollFailed || sinceRenewal >= lifetime
+	retained := c.session.Retained(last.claim, last.pollFailed)
+	return now.Upper(last.sent) >= retained-leaseMargin(c.Config.Retention)
 }
 
 // vanishedClaim turns last, the latest poll of a record that may since have been lost, into a claim

@@ -76,11 +76,11 @@ func (v Verdict) String() string {
 const noReconciler = "no Reconciler is configured"
 
 // reconcile returns the Reconciler's verdict on r, or CannotTell if there is no Reconciler.
-func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
-	begun := g.config.Clock.Now()
+func (c *Call) reconcile(ctx context.Context, r Record) Verdict {
+	begun := c.Config.Clock.Now()
 	v, err := CannotTell(noReconciler), error(nil)
-	if g.config.Reconciler != nil {
-		v, err = g.config.Reconciler(ctx, r)
+	if c.Config.Reconciler != nil {
+		v, err = c.Config.Reconciler(ctx, r)
 	}
 	if err != nil {
 		v = CannotTell(err.Error())
@@ -88,6 +88,6 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	if v.kind == cannotTell && v.reason == "" {
 		v.reason = "the Reconciler could not determine the outcome"
 	}
-	g.config.Trace.reconciled(ctx, r, v, g.config.Clock.Now().Lower(begun), g.config.Reconciler == nil, err)
+	c.Config.Trace.reconciled(ctx, r, v, c.Config.Clock.Now().Lower(begun), c.Config.Reconciler == nil, err)
 	return v
 }

@@ -2,9 +2,11 @@ package idempotency
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
 // A State is the status of an operation, as stored in its [Record].
@@ -105,3 +107,6 @@ type Record struct {
 	// [Guard.Lookup] to decode it.
 	Response []byte
 }
+
+// isWindowed reports whether r is identified by its request's content.
+func (r Record) isWindowed() bool { return strings.HasPrefix(r.Key.Value, guardcall.WindowPrefix) }

@@ -14,9 +14,8 @@ import (
 // renewer renews the lease of one execution. It cancels the execution's context
 // when the lease is lost or ExecTimeout elapses.
 type renewer struct {
-	guard *Guard                  // provides the store and the settings
-	ex    *Execution              // the execution whose lease is renewed
-	end   context.CancelCauseFunc // cancels the execution's context
+	*lease                         // the lease that is renewed
+	end    context.CancelCauseFunc // cancels the execution's context
 
 	begun     clock.Instant // when the execution started
 	renewedAt clock.Instant // just before the last successful claim or renewal was sent
@@ -24,12 +23,12 @@ type renewer struct {
 	err       error         // why the last renewal failed, or nil
 }
 
-// startRenewal starts renewing ex's lease, whose claim was sent no earlier than claimed. It returns
-// the execution's context, and a function that stops renewal and waits for its goroutine to exit.
-func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
+// startRenewal starts renewing the lease of the latest claim. It returns the execution's context,
+// and a function that stops renewal and waits for its goroutine to exit.
+func (l *lease) startRenewal(ctx context.Context) (run context.Context, stop func()) {
 	run, end := context.WithCancelCause(ctx)
 	work, done := context.WithCancel(ctx)
-	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), renewedAt: claimed, triedAt: claimed}
+	r := &renewer{lease: l, end: end, begun: l.Config.Clock.Now(), renewedAt: l.claimed, triedAt: l.claimed}
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		defer func() { // the caller cannot recover a panic in this goroutine
@@ -49,10 +48,10 @@ func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.I
 // run renews the lease until work is done, the lease is lost or ExecTimeout elapses.
 func (r *renewer) run(work context.Context) {
 	for {
-		next, wait := r.nextAction(r.guard.config.Clock.Now())
+		next, wait := r.nextAction(r.Config.Clock.Now())
 		switch next {
 		case timeout:
-			r.end(fmt.Errorf("idempotency: execution timed out after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
+			r.end(fmt.Errorf("idempotency: execution timed out after %v: %w", r.Config.ExecTimeout, context.DeadlineExceeded))
 			return
 		case lapsed:
 			r.reportLoss(work, r.lapseError())
@@ -63,7 +62,7 @@ func (r *renewer) run(work context.Context) {
 				return
 			}
 		case idle:
-			if clock.Sleep(work, r.guard.config.Clock, wait) != nil {
+			if clock.Sleep(work, r.Config.Clock, wait) != nil {
 				return
 			}
 		}
@@ -86,7 +85,7 @@ func leaseMargin(lease time.Duration) time.Duration { return lease / 10 }
 
 // nextAction returns the action that is due now, or idle and the time to wait.
 func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
-	c := &r.guard.config
+	c := &r.Config
 	every := c.Lease / 3
 	if r.err != nil {
 		every = c.Lease / 12
@@ -110,12 +109,12 @@ func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 // renew tries once to renew the lease. It returns an error only if the lease is known to be lost.
 // If the store does not reply, the lease remains valid until its last confirmed expiry.
 func (r *renewer) renew(ctx context.Context) error {
-	c := &r.guard.config
+	c := &r.Config
 	sent := c.Clock.Now()
 	r.triedAt = sent
 	once := storecall.Policy{Tries: 1, Timeout: min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.renewedAt))}
-	err := r.guard.calls.Do(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
-		return r.guard.store.Renew(ctx, RenewRequest{r.ex.record, r.ex.owner, c.Lease, c.Retention})
+	err := r.Calls.Do(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
+		return r.store.Renew(ctx, RenewRequest{r.ex.record, r.ex.owner, c.Lease, c.Retention})
 	})
 	r.err = err
 	switch {
@@ -144,5 +143,5 @@ func (r *renewer) lapseError() error {
 // reportLoss cancels the execution with err, the reason for losing its lease, and calls Trace.Lost.
 func (r *renewer) reportLoss(ctx context.Context, err error) {
 	r.end(err)
-	r.guard.config.Trace.lost(ctx, r.ex, err)
+	r.Config.Trace.lost(ctx, r.ex, err)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 func TestReplayNamesStandbyEvenIfDriverHangs(t *testing.T) {
@@ -14,7 +14,7 @@ func TestReplayNamesStandbyEvenIfDriverHangs(t *testing.T) {
 		f.db.awaitStandby = sleepFor(time.Minute)
 		err := operate(t.Context(), f.guard, succeed)
 		wantError(t, err, idempotency.ErrStoreUnavailable)
-		wantError(t, err, guardaccess.ErrNotReplicated)
+		wantError(t, err, txscope.ErrNotReplicated)
 		wantError(t, f.guard.Wait(context.Background()), nil)
 		f.db.awaitStandby = nil
 		f.start(2, time.Second)

@@ -32,12 +32,10 @@ type SweepReport struct {
 // record is being reconciled, Sweep finishes that record before returning.
 func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	var report SweepReport
-	lister, ok := g.store.(Lister)
+	lister, err := g.driver.Lister()
 	switch {
-	case g.txStore != nil:
-		return report, invalidf("a transactional guard needs no Sweep: sweep other guards' records with a Guard that has a Reconciler")
-	case !ok:
-		return report, invalidf("Sweep requires a store that implements Lister, got %T", g.store)
+	case err != nil:
+		return report, err
 	case limit < 1:
 		return report, invalidf("Sweep limit is %d: want at least 1", limit)
 	case g.config.Reconciler == nil:
@@ -46,9 +44,8 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	// Count first, so that a slow Reconciler cannot use up ctx before the count.
 	unknown, hook := keySet{}, g.config.Trace.Swept
 	if hook != nil {
-		var err error
 		previous := g.unknown.latest()
-		unknown, err = storecall.Await(ctx, &g.calls, func(ctx context.Context) (keySet, error) { return listUnknown(ctx, g.store, lister, previous) })
+		unknown, err = storecall.Await(ctx, &g.calls, func(ctx context.Context) (keySet, error) { return listUnknown(ctx, g.records, lister, previous) })
 		if err != nil {
 			return report, listError(ctx, err)
 		}

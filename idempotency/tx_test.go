@@ -11,7 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // A loggingLocker grants every lock, and logs its release.
@@ -39,20 +40,20 @@ func TestTransactionEndings(t *testing.T) {
 		later  string // five seconds afterward, if they differ
 	}{
 		"success":               {fn: succeed, stored: true, events: "commit release after"},
-		"rejection":             {fn: failWith(guardaccess.ErrReject), stored: true, events: "reject release"},
+		"rejection":             {fn: failWith(guardcall.ErrReject), stored: true, events: "reject release"},
 		"error":                 {fn: failWith(io.EOF), err: io.EOF, stored: true, events: "rollback release"},
 		"panic":                 {fn: panics, aborts: true, events: "rollback release"},
 		"Goexit":                {fn: exits, aborts: true, events: "rollback release"},
 		"timeout":               {fn: awaitCancel, err: context.DeadlineExceeded, stored: true, events: "rollback release"},
 		"ignored timeout":       {fn: sleepFor(time.Hour), err: context.DeadlineExceeded, stored: true, events: "rollback release"},
 		"failed rollback":       {fn: failWith(io.EOF), rollbackErr: io.ErrClosedPipe, err: io.EOF, events: "rollback release"},
-		"ended, then failed":    {fn: failWith(io.EOF), rollbackErr: guardaccess.ErrEnded, err: guardaccess.ErrEnded, events: "rollback release"},
-		"ended, then succeeded": {fn: succeed, commit: failWith(guardaccess.ErrEnded), err: guardaccess.ErrEnded, events: "commit release"},
-		"refused commit":        {fn: succeed, commit: failWith(guardaccess.ErrRolledBack), err: guardaccess.ErrRolledBack, events: "commit release"},
+		"ended, then failed":    {fn: failWith(io.EOF), rollbackErr: txscope.ErrEnded, err: txscope.ErrEnded, events: "rollback release"},
+		"ended, then succeeded": {fn: succeed, commit: failWith(txscope.ErrEnded), err: txscope.ErrEnded, events: "commit release"},
+		"refused commit":        {fn: succeed, commit: failWith(txscope.ErrRolledBack), err: txscope.ErrRolledBack, events: "commit release"},
 		"lost reply":            {fn: succeed, commit: failWith(io.EOF), err: idempotency.ErrUnknown, events: "commit", later: "commit release"},
 		"silent commit":         {fn: succeed, commit: awaitCancel, err: idempotency.ErrUnknown, events: "commit", later: "commit release"},
 		"panic in commit":       {fn: succeed, commit: panics, aborts: true, events: "commit", later: "commit release"},
-		"unconfirmed rejection": {fn: failWith(guardaccess.ErrReject), commit: failWith(io.EOF), err: idempotency.ErrUnknown, events: "reject release"},
+		"unconfirmed rejection": {fn: failWith(guardcall.ErrReject), commit: failWith(io.EOF), err: idempotency.ErrUnknown, events: "reject release"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

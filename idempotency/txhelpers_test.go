@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txguard"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
-
-type txStore = guardaccess.TxStore[idempotency.ClaimRequest, idempotency.Claim, idempotency.Key, idempotency.Record]
 
 // A fakeDB is the store of a transactional Guard. It keeps no records, and logs how its
 // transactions end.
@@ -36,12 +35,10 @@ type fakeDB struct {
 // guard returns a Guard on db, and checks at the end of the test that it left no transaction open.
 func (db *fakeDB) guard(t *testing.T, c idempotency.Config) *idempotency.Guard {
 	t.Helper()
-	internals := guardaccess.Internals.(guardaccess.ForTxStore[idempotency.Guard, idempotency.Config, txStore])
-	c, err := internals.ResolveTxConfig(c)
+	g, err := txguard.New(db, c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := internals.NewTxGuard(db, c)
 	t.Cleanup(func() {
 		g.Wait(context.Background())
 		db.wantOpen(t, 0)
@@ -78,7 +75,7 @@ func (db *fakeDB) wantOpen(t *testing.T, want int32) {
 
 func (db *fakeDB) MaxConns() int { return int(db.maxConns.Load()) }
 
-func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ []byte, _ func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
+func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ []byte, _ func() time.Duration) (txguard.Tx, idempotency.Claim, error) {
 	if db.claim != nil {
 		if outcome, err := db.claim(ctx); err != nil || outcome != idempotency.Created {
 			return nil, idempotency.Claim{Outcome: outcome}, err
@@ -91,7 +88,7 @@ func (db *fakeDB) Claim(ctx context.Context, _ idempotency.ClaimRequest, _ []byt
 	return tx, idempotency.Claim{Outcome: idempotency.Created}, err
 }
 
-func (db *fakeDB) Begin(context.Context) (guardaccess.Tx, error) {
+func (db *fakeDB) Begin(context.Context) (txguard.Tx, error) {
 	db.open.Add(1)
 	return &fakeTx{db: db}, nil
 }
@@ -134,7 +131,7 @@ func (tx *fakeTx) finish(ctx context.Context, event string, check func() error) 
 	}
 	if err := check(); err != nil {
 		tx.end("rollback")
-		return errors.Join(guardaccess.ErrRolledBack, err)
+		return errors.Join(txscope.ErrRolledBack, err)
 	}
 	defer tx.end(event)
 	if tx.db.commit != nil {
@@ -157,7 +154,7 @@ func (tx *fakeTx) Interrupt() bool {
 }
 
 type fakeReplayTx struct {
-	guardaccess.Tx
+	txguard.Tx
 	await func(context.Context) error
 }
 

@@ -12,7 +12,7 @@ type keySet map[Key]struct{}
 // listUnknown returns the keys of all records whose outcome is unknown. It lists each unfinished
 // state separately, to avoid reading every stored response. The listings can miss a record that
 // changes state, so it also rechecks in s each unlisted key of previous, the last sweep's result.
-func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (keySet, error) {
+func listUnknown(ctx context.Context, s recordGetter, lister Lister, previous keySet) (keySet, error) {
 	keys := keySet{}
 	for _, state := range []State{StateUnknown, StateInProgress} {
 		for r, err := range lister.List(ctx, Filter{State: state}) {

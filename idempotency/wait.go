@@ -24,23 +24,35 @@ const (
 	claimGrace = 250 * time.Millisecond
 )
 
-// withWait returns a copy of g for HTTP, whose duplicates wait up to d for the running execution.
-func (g *Guard) withWait(d time.Duration) *Guard {
-	view := *g
-	view.servesHTTP = true
-	view.duplicateWait = d
-	return &view
+// claimOrWait claims the key. If another execution is running, it waits up to c.Wait for a different
+// outcome. It keeps waiting if the store fails, because an error would let a known duplicate
+// execute under Request.RunDegraded.
+func (c *Call) claimOrWait(ctx context.Context) (Claim, error) {
+	waiting, cancel := context.WithTimeout(ctx, c.Wait)
+	defer cancel()
+	id := roomID{key: c.Key, group: c.session.PollGroup()}
+	for {
+		room, claim, err := c.claimOrJoin(ctx, id)
+		if room == nil {
+			return claim, err
+		}
+		result := c.waitInRoom(ctx, waiting, room)
+		// A final outcome applies only to the fingerprint that was polled. Others claim again.
+		if result.claim.Outcome == InProgress || result.fingerprint == c.Fingerprint {
+			return result.claim, nil
+		}
+	}
 }
 
 // claimOrJoin claims the key and returns the result with a nil room, unless another execution is running.
 // In that case the caller joins the duplicates that wait for that execution, and gets their room.
-func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer) (*waitRoom, Claim, error) {
+func (c *Call) claimOrJoin(ctx context.Context, id roomID) (*waitRoom, Claim, error) {
 	// Let identical calls claim first, so that a burst sends only two claims: one starts the
 	// execution, and the next opens the room.
 	for range 2 {
-		earlierClaimDone := g.rooms.startClaim(id)
+		earlierClaimDone := c.rooms.startClaim(id)
 		if earlierClaimDone == nil {
-			defer g.rooms.endClaim(id)
+			defer c.rooms.endClaim(id)
 			break
 		}
 		burstCtx, cancel := context.WithTimeout(ctx, burstTimeout)
@@ -50,59 +62,56 @@ func (g *Guard) claimOrJoin(ctx context.Context, id roomID, r Request, c claimer
 		}
 		cancel()
 	}
-	if room := g.rooms.joinOpen(id); room != nil {
+	if room := c.rooms.joinOpen(id); room != nil {
 		return room, Claim{}, nil
 	}
-	sent := g.config.Clock.Now()
-	claim, err := claimWithGrace(ctx, c)
+	sent := c.Config.Clock.Now()
+	claim, err := c.claimWithGrace(ctx, false)
 	if err != nil || claim.Outcome != InProgress {
 		return nil, claim, err
 	}
-	return g.rooms.join(id, pollResult{claim: claim, fingerprint: r.Fingerprint, sent: sent}), Claim{}, nil
+	return c.rooms.join(id, pollResult{claim: claim, fingerprint: c.Fingerprint, sent: sent}), Claim{}, nil
 }
 
 // waitInRoom waits until the caller owns the key, a poll finds no execution in progress, or waiting
 // is done. It then leaves room, and returns the latest poll result.
-func (g *Guard) waitInRoom(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
-	defer g.rooms.leave(room)
+func (c *Call) waitInRoom(ctx, waiting context.Context, room *waitRoom) pollResult {
+	defer c.rooms.leave(room)
 	select {
 	case room.pollLock <- struct{}{}:
 		defer func() { <-room.pollLock }()
-		return g.poll(ctx, waiting, room, r, c)
+		return c.poll(ctx, waiting, room)
 	case <-room.decided:
 	case <-waiting.Done():
 	}
 	return room.latest()
 }
 
-// pollKey is the context key that marks a claim as the poll of a waiting duplicate.
-type pollKey struct{}
-
 // poll repeats the claim for all members of room, and publishes each result. It returns when the
 // caller owns the key, no execution is in progress, or waiting is done. It requires room.pollLock.
-func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c claimer) pollResult {
+func (c *Call) poll(ctx, waiting context.Context, room *waitRoom) pollResult {
 	for {
 		last := room.latest()
 		if last.claim.Outcome != InProgress {
 			return last
 		}
-		pause := last.pause() - g.config.Clock.Now().Lower(room.polled)
-		if clock.Sleep(waiting, g.config.Clock, pause) != nil {
+		pause := last.pause() - c.Config.Clock.Now().Lower(room.polled)
+		if clock.Sleep(waiting, c.Config.Clock, pause) != nil {
 			return last
 		}
-		sent := g.config.Clock.Now()
-		claim, err := claimWithGrace(context.WithValue(waiting, pollKey{}, true), c)
-		room.polled = g.config.Clock.Now()
+		sent := c.Config.Clock.Now()
+		claim, err := c.claimWithGrace(waiting, true)
+		room.polled = c.Config.Clock.Now()
 		if err != nil {
-			c.undoClaim(waiting)
+			c.session.Undo(waiting)
 			last.pollFailed = true
-			g.rooms.publish(room, last)
+			c.rooms.publish(room, last)
 			continue
 		}
 
 		owner := claim.grantsOwnership()
-		vanished := g.mayHaveVanished(last, claim, room.polled)
-		own := pollResult{claim: claim, fingerprint: r.Fingerprint, sent: sent}
+		vanished := c.mayHaveVanished(last, claim, room.polled)
+		own := pollResult{claim: claim, fingerprint: c.Fingerprint, sent: sent}
 		next := own
 		switch {
 		case vanished:
@@ -110,22 +119,22 @@ func (g *Guard) poll(ctx, waiting context.Context, room *waitRoom, r Request, c 
 		case owner:
 			next.claim.Outcome = InProgress // the others now wait for this call
 		}
-		g.rooms.publish(room, next)
+		c.rooms.publish(room, next)
 		if !owner {
 			continue
 		}
 		if !vanished && ctx.Err() == nil {
 			return own
 		}
-		c.undoClaim(ctx)
+		c.session.Undo(ctx)
 	}
 }
 
 // claimWithGrace calls c.claim with a context that is canceled claimGrace after ctx is done.
-func claimWithGrace(ctx context.Context, c claimer) (Claim, error) {
+func (c *Call) claimWithGrace(ctx context.Context, polling bool) (Claim, error) {
 	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(claimGrace, cancel) })
 	defer stop()
-	return c.claim(graceCtx)
+	return c.claim(graceCtx, polling)
 }

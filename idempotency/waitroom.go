@@ -10,8 +10,8 @@ import (
 
 // A roomID identifies the duplicates that can share a waitRoom, because their claims get one outcome.
 type roomID struct {
-	key         Key               // the key that the duplicates share
-	fingerprint fingerprint.Print // of their requests; empty if the Guard is transactional
+	key   Key               // the key that the duplicates share
+	group fingerprint.Print // see Session.PollGroup
 }
 
 // A waitRoom holds this process's duplicates of one running execution. One at a time polls the store for all.
@@ -34,7 +34,7 @@ type waitRooms struct {
 	mu   sync.Mutex           // guards open
 	open map[roomID]*waitRoom // the groups of duplicates that still wait for a running execution
 
-	// claims maps the roomID (key and fingerprint) of each claim in flight to a channel that is closed when it
+	// claims maps the roomID of each claim in flight to a channel that is closed when it
 	// ends. Identical requests wait for that, so that a burst does not send one claim each to the store.
 	claims sync.Map
 }

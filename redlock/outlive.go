@@ -4,7 +4,7 @@ import (
 	"context"
 	"reflect"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // mayOutlive reports whether ctx may remain active after its ancestor is canceled, as with
@@ -19,7 +19,7 @@ func mayOutlive(ctx, ancestor context.Context) bool {
 // cancelingParent returns the parent whose end is known to end ctx, or nil. It does not call the
 // String method of ctx, which would format the application's values, and so could block.
 func cancelingParent(ctx context.Context) context.Context {
-	if pair, ok := ctx.Value(guardaccess.ParentKey).([2]context.Context); ok && pair[0] == ctx {
+	if pair, ok := ctx.Value(txscope.ParentKey).([2]context.Context); ok && pair[0] == ctx {
 		return pair[1]
 	}
 	v := reflect.Indirect(reflect.ValueOf(ctx))

@@ -3,16 +3,16 @@ package redlock
 import (
 	"context"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // A transactional guard commits after its operation has returned. A lock that the operation
 // releases is therefore free before the commit, and its next holder reads stale data. Fenced leases
 // are exempt from both checks, because fence.Table.Claim locks a row until the commit.
 const (
-	lockedInTx = guardaccess.HoldMistake("asked for a lock that would end before its transaction commits: call pgstore.Hold instead; " +
+	lockedInTx = txscope.HoldMistake("asked for a lock that would end before its transaction commits: call pgstore.Hold instead; " +
 		"if the lock protects no data of the transaction, pass context.WithoutCancel(ctx), and limit the wait with WithMaxWait")
-	txUnderLock = guardaccess.HoldMistake("used its transaction under a lock that ends before the commit: call pgstore.Hold instead of Do")
+	txUnderLock = txscope.HoldMistake("used its transaction under a lock that ends before the commit: call pgstore.Hold instead of Do")
 )
 
 // checkOutsideTx returns ErrInvalid if ctx is known to end with the running operation of a
@@ -22,7 +22,7 @@ func (l *Locker) checkOutsideTx(ctx context.Context) error {
 	if l.fenced || l.forClaims || l.cfg.BestEffort {
 		return nil
 	}
-	scope := guardaccess.ScopeOf(ctx)
+	scope := txscope.From(ctx)
 	if scope == nil {
 		return nil
 	}
@@ -37,15 +37,15 @@ func (l *Locker) checkOutsideTx(ctx context.Context) error {
 // forbidTx returns ctx for a function that runs under l. If ctx belongs to a transactional
 // guard, getting the transaction from the result forces a rollback.
 func (l *Lease) forbidTx(ctx context.Context) context.Context {
-	scope := guardaccess.ScopeOf(ctx)
+	scope := txscope.From(ctx)
 	if scope == nil || l.locker.fenced {
 		return ctx
 	}
-	return guardaccess.WithScope(ctx, lockedScope{scope})
+	return txscope.With(ctx, lockedScope{scope})
 }
 
 // A lockedScope is an operation's scope as seen under a lock that ends before the commit.
-type lockedScope struct{ guardaccess.Scope }
+type lockedScope struct{ txscope.Scope }
 
 // Handle returns the transaction, and forces it to roll back.
 func (s lockedScope) Handle() any {

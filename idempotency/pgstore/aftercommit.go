@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"runtime/debug"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // AfterCommit arranges for f to run once the writes of the operation that ctx belongs to are known
@@ -31,7 +31,7 @@ func AfterCommit(ctx context.Context, f func(context.Context)) {
 		defer logPanic(ctx)
 		f(ctx)
 	}
-	scope := guardaccess.ScopeOf(ctx)
+	scope := txscope.From(ctx)
 	if scope == nil {
 		call(ctx)
 		return

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // A driverTx is a transaction of database/sql or pgx. A context limits only the call that it is passed to.
 type driverTx interface {
-	// Handle and Interrupt implement [guardaccess.Tx].
+	// Handle and Interrupt implement [txguard.Tx].
 	Handle() any
 	Interrupt() bool
 
@@ -22,7 +22,7 @@ type driverTx interface {
 	queryRow(ctx context.Context, dest []any, statement string, args ...any) error
 
 	// commit and rollback release the connection, even if they fail. rollback returns
-	// [guardaccess.ErrEnded] if the driver's Commit or Rollback was already called.
+	// [txscope.ErrEnded] if the driver's Commit or Rollback was already called.
 	commit(ctx context.Context) error
 	rollback(ctx context.Context) error
 }
@@ -99,7 +99,7 @@ func (t *sqlTx) end(ctx context.Context, finish func() error) error {
 	case err != nil && aborted:
 		return ctx.Err()
 	case errors.Is(err, sql.ErrTxDone):
-		return guardaccess.ErrEnded
+		return txscope.ErrEnded
 	}
 	return err
 }

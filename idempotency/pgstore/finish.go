@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
 // errConcurrentUpdate indicates that every try conflicted with another write to
@@ -143,7 +143,7 @@ func resolveArgs(r idempotency.Resolution) []any {
 // expiry, because a transactional Guard may share the table, and needs that
 // record to recognize a delayed duplicate.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(guardaccess.ExpiryGrace))
+	result, err := s.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(txguard.ExpiryGrace))
 	if err != nil {
 		return 0, err
 	}

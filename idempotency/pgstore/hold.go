@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // Hold locks keys until the operation that ctx belongs to has returned and its transaction has
@@ -57,9 +57,9 @@ func Hold[L any](ctx context.Context, locker multiLocker[L], keys ...string) (L,
 	if isNil(locker) {
 		return none, fmt.Errorf("%w: pgstore.Hold: locker is nil", idempotency.ErrInvalid)
 	}
-	scope := guardaccess.ScopeOf(ctx)
+	scope := txscope.From(ctx)
 	if scope == nil {
-		return none, fmt.Errorf("%w: %w", idempotency.ErrInvalid, guardaccess.ErrNoTransaction)
+		return none, fmt.Errorf("%w: %w", idempotency.ErrInvalid, txscope.ErrNoTransaction)
 	}
 	err := scope.Hold(ctx, func(ctx context.Context, fn func(context.Context)) error {
 		return locker.DoAll(ctx, keys, func(ctx context.Context, acquired L) error {

@@ -8,11 +8,11 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
 // Begin begins a transaction for an operation that has no key, and therefore no record.
-func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
+func (s *txStore) Begin(ctx context.Context) (txguard.Tx, error) {
 	tx, err := s.begin(ctx, s.isolation)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (s *txStore) Begin(ctx context.Context) (guardaccess.Tx, error) {
 // Claim begins a transaction and claims r.Key in it, with tombstone as the provisional response. It
 // returns the transaction only if the outcome is Created, or a Replay that must wait for a standby.
 // A record that expired less than expiryGrace() ago still counts.
-func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (guardaccess.Tx, idempotency.Claim, error) {
+func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombstone []byte, expiryGrace func() time.Duration) (txguard.Tx, idempotency.Claim, error) {
 	retention := micros(r.Retention) + micros(retentionMargin(r.Retention))
 	record := []any{r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder, tombstone, retention}
 	for attempt := range maxAttempts {

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
-// An operationTx is the transaction in which an operation executes. It implements [guardaccess.Tx].
+// An operationTx is the transaction in which an operation executes. It implements [txguard.Tx].
 type operationTx struct {
 	driverTx
 	claim *idempotency.ClaimRequest // the request that claimed the record; nil if there is no record
@@ -39,11 +39,11 @@ func (t *operationTx) Commit(ctx context.Context, response []byte, check func() 
 func (t *operationTx) commitChecked(ctx context.Context, marked bool, check func() error) error {
 	if err := check(); err != nil {
 		t.rollback(ctx)
-		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, err)
+		return fmt.Errorf("%w: %w", txscope.ErrRolledBack, err)
 	}
 	err := confirmCommit(ctx, t, marked)
 	if isCommitRefused(err) {
-		return fmt.Errorf("%w: %w", guardaccess.ErrCommitRefused, err)
+		return fmt.Errorf("%w: %w", txscope.ErrCommitRefused, err)
 	}
 	return err
 }
@@ -60,7 +60,7 @@ func (t *operationTx) Reject(ctx context.Context, response []byte, check func() 
 	}
 	if err != nil { // as after a write by a goroutine that has outlived the operation
 		t.rollback(ctx)
-		return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, addRemedy(err))
+		return fmt.Errorf("%w: %w", txscope.ErrRolledBack, addRemedy(err))
 	}
 	return t.commitChecked(ctx, false, check)
 }
@@ -70,7 +70,7 @@ func (t *operationTx) Rollback(ctx context.Context) error {
 	_, undoErr := t.exec(ctx, undoToSavepoint) // only to learn whether the transaction is still open
 	err := t.rollback(ctx)
 	if isEnded(undoErr) {
-		return guardaccess.ErrEnded
+		return txscope.ErrEnded
 	}
 	return err
 }
@@ -86,7 +86,7 @@ func (t *operationTx) complete(ctx context.Context, response []byte) (marked boo
 	}
 	err = t.queryRow(ctx, []any{&marked}, t.stmts.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
 	if errors.Is(err, sql.ErrNoRows) {
-		return false, guardaccess.ErrEnded
+		return false, txscope.ErrEnded
 	}
 	return marked, err
 }
@@ -96,15 +96,15 @@ func (t *operationTx) fail(ctx context.Context, err error) error {
 	rollbackErr := t.Rollback(ctx)
 	switch {
 	case isEnded(err), isEnded(rollbackErr):
-		return guardaccess.ErrEnded
+		return txscope.ErrEnded
 	case sqlState(err) == "25P02":
-		err = guardaccess.ErrStatementFailed
+		err = txscope.ErrStatementFailed
 	case sqlState(err) == "42501": // the claim had the privileges, so do not suggest a GRANT
-		return fmt.Errorf("%w: %w: if the operation switches roles, it must switch back, as with SET LOCAL ROLE NONE", guardaccess.ErrRolledBack, err)
+		return fmt.Errorf("%w: %w: if the operation switches roles, it must switch back, as with SET LOCAL ROLE NONE", txscope.ErrRolledBack, err)
 	case sqlState(err) == "" && ctx.Err() == nil:
 		err = fmt.Errorf("%w: the connection was lost, or the operation did not close its Rows", err)
 	}
-	return fmt.Errorf("%w: %w", guardaccess.ErrRolledBack, addRemedy(err))
+	return fmt.Errorf("%w: %w", txscope.ErrRolledBack, addRemedy(err))
 }
 
 // isEnded reports whether err shows that the operation itself committed or rolled back.
@@ -113,7 +113,7 @@ func isEnded(err error) bool {
 	case "25P01", "3B001": // no transaction, or no such savepoint
 		return true
 	}
-	return errors.Is(err, guardaccess.ErrEnded)
+	return errors.Is(err, txscope.ErrEnded)
 }
 
 // isCommitRefused reports whether an error from COMMIT proves a rollback: a serialization failure,

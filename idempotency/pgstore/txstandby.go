@@ -6,7 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
+	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
 // If a commit's wait for a synchronous standby is interrupted, its record becomes visible, although
@@ -39,10 +40,10 @@ WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
 // A windowed record is never marked: if a replay's wait failed, the retry could miss the window and
 // execute again.
 func (t *operationTx) wantsMark() bool {
-	return !strings.HasPrefix(t.claim.Key.Value, guardaccess.WindowedPrefix)
+	return !strings.HasPrefix(t.claim.Key.Value, guardcall.WindowPrefix)
 }
 
-// A replayTx is the transaction of a replay that must wait for a standby; see guardaccess.ReplayTx.
+// A replayTx is the transaction of a replay that must wait for a standby; see txguard.ReplayTx.
 type replayTx struct {
 	operationTx
 	store   *txStore                 // begins the separate transaction of Retain
@@ -51,7 +52,7 @@ type replayTx struct {
 
 // beginReplay prepares the replay of a record that a synchronous standby may lack. It locks the row,
 // so that committing tx waits for the standby. If no wait is needed, it rolls back and returns nil.
-func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (guardaccess.ReplayTx, error) {
+func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.ClaimRequest) (txguard.ReplayTx, error) {
 	locked, err := tx.exec(ctx, s.stmts.lockForReplay, r.Key.String())
 	if err != nil || locked == 0 {
 		tx.rollback(ctx)

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
+	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
-// A txStore implements guardaccess.TxStore and [idempotency.Resolver]. It sends every statement
+// A txStore implements txguard.DB and [idempotency.Resolver]. It sends every statement
 // inside a transaction, where a pooler cannot separate it from its arguments.
 type txStore struct {
 	beginTx     beginFunc          // begins a transaction on a connection of the pool
@@ -93,14 +94,14 @@ func (s *txStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 }
 
 // windowedKeyPart is the substring by which SQL recognizes the stored key of a windowed record.
-var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardaccess.WindowedPrefix}.String(), ":")
+var windowedKeyPart = strings.TrimPrefix(idempotency.Key{Value: guardcall.WindowPrefix}.String(), ":")
 
 // DeleteExpired deletes up to limit expired records and returns their number. It keeps a windowed
-// record for [guardaccess.ExpiryGrace] after its expiry.
+// record for [txguard.ExpiryGrace] after its expiry.
 func (s *txStore) DeleteExpired(ctx context.Context, limit int) (int, error) {
 	var n int64
 	err := s.transact(ctx, s.ownTimeouts, func(tx driverTx) (err error) {
-		n, err = tx.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(guardaccess.ExpiryGrace))
+		n, err = tx.exec(ctx, s.stmts.deleteExpired, limit, windowedKeyPart, micros(txguard.ExpiryGrace))
 		return err
 	})
 	return int(n), err

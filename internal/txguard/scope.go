@@ -1,4 +1,4 @@
-package idempotency
+package txguard
 
 import (
 	"context"
@@ -6,16 +6,20 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
+	"github.com/quorumlock/quorumlock/internal/storecall"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
-// A txScope implements [guardaccess.Scope]. It holds an operation's locks from pgstore.Hold and its
+// A scope implements [txscope.Scope]. It holds an operation's locks from pgstore.Hold and its
 // AfterCommit functions until its transaction ends.
-type txScope struct {
-	guard  *Guard                  // the Guard that runs the operation
-	tx     guardaccess.Tx          // the operation's transaction
+type scope struct {
+	tx     Tx                      // the operation's transaction
 	ctx    context.Context         // the context passed to the operation
 	cancel context.CancelCauseFunc // cancels ctx, which interrupts tx
+
+	timeout   time.Duration      // ExecTimeout
+	stopTimer context.CancelFunc // frees the timer of ExecTimeout
+	disarm    func() bool        // keeps a later cancellation of ctx from interrupting tx
 
 	afterCommit commitQueue // functions to run once tx has committed
 
@@ -26,56 +30,38 @@ type txScope struct {
 	mistake  error      // how the operation misused a lock; if set, it forces a rollback
 }
 
-// A txOutcome says whether an operation's writes are committed, are not, or may yet be.
-type txOutcome uint8
-
 const (
-	notCommitted txOutcome = iota
-	maybeCommitting
-	committed
-)
-
-// uncertainHold is how long locks outlast a commit that was not confirmed.
-const uncertainHold = 5 * time.Second
-
-const (
-	heldTwice = guardaccess.HoldMistake("called pgstore.Hold twice in one transaction, which could deadlock: " +
+	heldTwice = txscope.HoldMistake("called pgstore.Hold twice in one transaction, which could deadlock: " +
 		"pass all keys in one call")
-	staleSnapshot = guardaccess.HoldMistake("called pgstore.Hold under REPEATABLE READ or SERIALIZABLE, where the snapshot " +
+	staleSnapshot = txscope.HoldMistake("called pgstore.Hold under REPEATABLE READ or SERIALIZABLE, where the snapshot " +
 		"is older than the lock: if no operation of this guard relies on that level, " +
 		"set TxConfig.Isolation to sql.LevelReadCommitted")
 )
 
-// newTxScope returns the scope of an operation that starts now. The caller must run it, end tx, and close it.
-func newTxScope(ctx context.Context, g *Guard, tx guardaccess.Tx) *txScope {
-	s := &txScope{guard: g, tx: tx}
-	s.ctx, s.cancel = context.WithCancelCause(guardaccess.WithScope(ctx, s))
+// newScope returns the scope of an operation that starts now. If its context is canceled before
+// markReturned, it interrupts tx, which frees the key even if the operation ignores its context.
+func newScope(ctx context.Context, tx Tx, timeout time.Duration) *scope {
+	s := &scope{tx: tx, timeout: timeout}
+	ctx, s.stopTimer = context.WithTimeoutCause(ctx, timeout, txscope.ErrTimeout)
+	s.ctx, s.cancel = context.WithCancelCause(txscope.With(ctx, s))
+	s.disarm = context.AfterFunc(s.ctx, func() { tx.Interrupt() })
 	return s
 }
 
-// run calls the operation. If its context is canceled meanwhile, run interrupts the transaction,
-// which frees the key even if fn ignores its context.
-func (s *txScope) run(ex *Execution, fn Func) (Result, error) {
-	defer s.markReturned()
-	stop := context.AfterFunc(s.ctx, func() { s.tx.Interrupt() })
-	defer stop()
-	return fn(s.ctx, ex)
-}
-
 // Handle returns the driver's transaction, for pgstore.Tx and pgstore.TxPgx.
-func (s *txScope) Handle() any { return s.tx.Handle() }
+func (s *scope) Handle() any { return s.tx.Handle() }
 
-func (s *txScope) AfterCommit(ctx context.Context, f func(context.Context)) {
-	detached := guardaccess.WithScope(context.WithoutCancel(ctx), nil)
+func (s *scope) AfterCommit(ctx context.Context, f func(context.Context)) {
+	detached := txscope.With(context.WithoutCancel(ctx), nil)
 	s.afterCommit.add(func() {
-		ctx, cancel := context.WithTimeout(detached, s.guard.config.ExecTimeout)
+		ctx, cancel := context.WithTimeout(detached, s.timeout)
 		defer cancel()
 		f(ctx)
 	})
 }
 
 // Hold acquires locks with lock, and keeps them until the transaction ends; see pgstore.Hold.
-func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
+func (s *scope) Hold(ctx context.Context, lock txscope.LockFunc) error {
 	if err := s.beginWait(); err != nil {
 		return err
 	}
@@ -86,21 +72,21 @@ func (s *txScope) Hold(ctx context.Context, lock guardaccess.LockFunc) error {
 	}
 	if !s.adoptLocks(locks) {
 		locks.release()
-		return invalidf("%w", guardaccess.ErrNoTransaction)
+		return storecall.Invalidf("%w", txscope.ErrNoTransaction)
 	}
 	return nil
 }
 
 // beginWait records that pgstore.Hold waits for locks, until endWait. It fails if the operation has
 // returned, already awaits or holds locks, or reads from a snapshot that would be older than the locks.
-func (s *txScope) beginWait() error {
-	s.mu.Lock() // also keeps the Guard from using tx during the query
+func (s *scope) beginWait() error {
+	s.mu.Lock() // also keeps the session from using tx during the query
 	defer s.mu.Unlock()
 	if s.returned {
-		return invalidf("%w", guardaccess.ErrNoTransaction)
+		return storecall.Invalidf("%w", txscope.ErrNoTransaction)
 	}
 	if s.waiting || s.locks != nil {
-		s.mistake = invalidf("%w", heldTwice)
+		s.mistake = storecall.Invalidf("%w", heldTwice)
 		return s.mistake
 	}
 	// Do not use the context of Hold: if it expired, the driver would close the connection.
@@ -109,7 +95,7 @@ func (s *txScope) beginWait() error {
 		return fmt.Errorf("pgstore: Hold: read the isolation level: %w", err)
 	}
 	if stale {
-		s.mistake = invalidf("%w", staleSnapshot)
+		s.mistake = storecall.Invalidf("%w", staleSnapshot)
 		return s.mistake
 	}
 	s.waiting = true
@@ -117,7 +103,7 @@ func (s *txScope) beginWait() error {
 }
 
 // endWait records that Hold is no longer waiting for locks.
-func (s *txScope) endWait() {
+func (s *scope) endWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = false
@@ -125,7 +111,7 @@ func (s *txScope) endWait() {
 
 // adoptLocks keeps locks until the transaction ends, and cancels the operation if one is lost. If
 // the operation has already returned, it does nothing and reports false.
-func (s *txScope) adoptLocks(locks *heldLocks) bool {
+func (s *scope) adoptLocks(locks *heldLocks) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.returned {
@@ -137,14 +123,15 @@ func (s *txScope) adoptLocks(locks *heldLocks) bool {
 }
 
 // markReturned records that the operation's function has returned, after which pgstore.Hold fails.
-func (s *txScope) markReturned() {
+func (s *scope) markReturned() {
+	s.disarm()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.returned = true
 }
 
 // Running returns the operation's context, or nil if its function has returned.
-func (s *txScope) Running() context.Context {
+func (s *scope) Running() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.returned {
@@ -154,17 +141,17 @@ func (s *txScope) Running() context.Context {
 }
 
 // Forbid forces a rollback because of m, unless the operation has returned.
-func (s *txScope) Forbid(m guardaccess.HoldMistake) {
+func (s *scope) Forbid(m txscope.HoldMistake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.returned {
-		s.mistake = invalidf("%w", m)
+		s.mistake = storecall.Invalidf("%w", m)
 	}
 }
 
 // checkCommit returns an error if the operation misused or lost a lock, and so must not
 // commit. The operation must have returned, so that the fields no longer change.
-func (s *txScope) checkCommit() error {
+func (s *scope) checkCommit() error {
 	if s.mistake != nil {
 		return s.mistake
 	}
@@ -172,24 +159,4 @@ func (s *txScope) checkCommit() error {
 		return s.locks.check()
 	}
 	return nil
-}
-
-// close releases the locks of an ended transaction and, if it committed, runs s.afterCommit.
-func (s *txScope) close(outcome txOutcome) {
-	s.releaseLocks(outcome)
-	if outcome == committed {
-		s.afterCommit.run()
-	}
-}
-
-// releaseLocks releases the locks of Hold, but only after uncertainHold if a commit may be running.
-func (s *txScope) releaseLocks(outcome txOutcome) {
-	if s.locks == nil {
-		return
-	}
-	if outcome == maybeCommitting {
-		s.guard.calls.After(context.Background(), uncertainHold, s.locks.release)
-		return
-	}
-	s.locks.release()
 }

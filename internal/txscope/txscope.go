@@ -1,14 +1,14 @@
-package guardaccess
+// Package txscope finds a guarded operation's transaction in its context, and defines the errors
+// that keep it from committing. Package txguard implements the [Scope], and pgstore, httpguard and
+// redlock use it.
+package txscope
 
-import (
-	"context"
-	"errors"
-)
+import "context"
 
 // A Scope links an execution's context to its transaction, for pgstore.Tx, Hold and AfterCommit. It
 // is safe for concurrent use.
 type Scope interface {
-	// Handle returns the result of Tx.Handle.
+	// Handle returns the SQL driver's transaction.
 	Handle() any
 
 	// Hold implements pgstore.Hold.
@@ -28,21 +28,6 @@ type Scope interface {
 // fn if ctx is done or a lease ends.
 type LockFunc func(ctx context.Context, fn func(context.Context)) error
 
-var (
-	// ErrNoTransaction indicates that Hold was called outside a running operation.
-	ErrNoTransaction = errors.New("pgstore.Hold needs the open transaction of a guard: " +
-		"pass the request's context, in a running handler whose method the guard covers; only outside a guard, use Locker.Do")
-
-	// ErrLockEnded indicates that a transaction was rolled back because a lease of Hold had ended.
-	ErrLockEnded = errors.New("pgstore: a lease of Hold ended before the commit")
-)
-
-// A HoldMistake is a misuse of pgstore.Hold, or a lock taken without it, which forces a rollback.
-// HTTP clients see its text.
-type HoldMistake string
-
-func (m HoldMistake) Error() string { return "the operation " + string(m) }
-
 // scopeKey is the context key of a Scope. It is a string, because a gin.Context finds no other
 // keys. Programs have copies of the Gin adapter, so its value must not change.
 const scopeKey = "quorumlock.transaction"
@@ -51,14 +36,14 @@ const scopeKey = "quorumlock.transaction"
 // the parent that it does not outlive. SubmitOnce and the Gin adapter set it, so it must not change.
 const ParentKey = "quorumlock.parent"
 
-// WithScope returns a context that carries s, which may be nil.
-func WithScope(ctx context.Context, s Scope) context.Context {
+// With returns a context that carries s, which may be nil.
+func With(ctx context.Context, s Scope) context.Context {
 	//lint:ignore SA1029 see scopeKey
 	return context.WithValue(ctx, scopeKey, s)
 }
 
-// ScopeOf returns the Scope of ctx, or nil.
-func ScopeOf(ctx context.Context) Scope {
+// From returns the Scope of ctx, or nil.
+func From(ctx context.Context) Scope {
 	s, _ := ctx.Value(scopeKey).(Scope)
 	return s
 }

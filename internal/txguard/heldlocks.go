@@ -1,4 +1,4 @@
-package idempotency
+package txguard
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
 	"github.com/quorumlock/quorumlock/internal/storecall"
+	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
 // heldLocks keeps the locks of pgstore.Hold, by suspending the Locker.DoAll call that took them in a goroutine.
@@ -21,7 +21,7 @@ type heldLocks struct {
 
 // acquireLocks calls lock and waits until it holds the locks, or ctx or operation is done. Neither
 // context affects the locks afterward. If it succeeds, the caller must call release.
-func acquireLocks(ctx, operation context.Context, lock guardaccess.LockFunc) (*heldLocks, error) {
+func acquireLocks(ctx, operation context.Context, lock txscope.LockFunc) (*heldLocks, error) {
 	if ctx.Err() != nil {
 		return nil, storecall.ContextError(ctx)
 	}
@@ -65,13 +65,13 @@ func acquireError(res storecall.Result[struct{}], fallback error) error {
 func (h *heldLocks) check() (err error) {
 	defer func() {
 		if p := recover(); p != nil { // in the Locker's hook for lost leases
-			err = fmt.Errorf("%w: panic: %v", guardaccess.ErrLockEnded, p)
+			err = fmt.Errorf("%w: panic: %v", txscope.ErrLockEnded, p)
 		}
 	}()
 	if h.leases.Err() == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", guardaccess.ErrLockEnded, context.Cause(h.leases))
+	return fmt.Errorf("%w: %w", txscope.ErrLockEnded, context.Cause(h.leases))
 }
 
 // watch calls cancel if a lease ends before operation is done.

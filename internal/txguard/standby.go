@@ -1,4 +1,4 @@
-package idempotency
+package txguard
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
 	"github.com/quorumlock/quorumlock/internal/storecall"
 )
 
@@ -52,20 +51,20 @@ func (w *standbyWaits) end(err error) {
 
 // stallTimeout returns how long a replay waits for a standby if such waits already hold half of the
 // pool turns. It also limits the wait in retainRecord.
-func (g *Guard) stallTimeout() time.Duration { return min(time.Second, g.config.StoreTimeout/2) }
+func (s *session) stallTimeout() time.Duration { return min(time.Second, s.Config.StoreTimeout/2) }
 
 // awaitStandby ends tx, and returns nil once a standby has its record, which may then be replayed.
-func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err error) {
-	surplus, err := g.standby.begin(g.txStore.MaxConns())
+func (s *session) awaitStandby(ctx context.Context, tx ReplayTx) (err error) {
+	surplus, err := s.standby.begin(s.db.MaxConns())
 	if err != nil {
 		tx.Rollback(ctx)
 		return err
 	}
-	defer func() { g.standby.end(err) }()
+	defer func() { s.standby.end(err) }()
 	if !surplus {
 		return tx.AwaitStandby(ctx)
 	}
-	limited, cancel := context.WithTimeoutCause(ctx, g.stallTimeout(), errStandbyStalled)
+	limited, cancel := context.WithTimeoutCause(ctx, s.stallTimeout(), errStandbyStalled)
 	defer cancel()
 	err = tx.AwaitStandby(limited)
 	if err != nil && context.Cause(limited) == errStandbyStalled {
@@ -77,10 +76,10 @@ func (g *Guard) awaitStandby(ctx context.Context, tx guardaccess.ReplayTx) (err 
 // retainRecord restarts a record's retention after its replay has failed to wait for a standby. The
 // caller is told to retry, which would execute the operation again if the outage outlasted the
 // record. After stallTimeout, or once ctx is done, the store call continues in the background.
-func (g *Guard) retainRecord(ctx context.Context, tx guardaccess.ReplayTx) {
+func (s *session) retainRecord(ctx context.Context, tx ReplayTx) {
 	// Ignore the error, because the next failed replay tries again.
-	storecall.AwaitFor(ctx, &g.calls, g.stallTimeout(), func(ctx context.Context) (struct{}, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.config.StoreTimeout)
+	storecall.AwaitFor(ctx, &s.Calls, s.stallTimeout(), func(ctx context.Context) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Config.StoreTimeout)
 		defer cancel()
 		return struct{}{}, tx.Retain(ctx)
 	})

@@ -1,4 +1,4 @@
-package idempotency
+package txguard
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/guardaccess"
 	"github.com/quorumlock/quorumlock/internal/random"
 )
 
@@ -128,23 +127,22 @@ func (p *poolTurns) remove(w *turnWaiter) {
 
 // awaitTurn waits up to StoreTimeout for the right to use a connection of the pool. If it succeeds,
 // the caller must end that turn with poolTurns.end.
-func (c *txCall) awaitTurn(ctx context.Context) error {
-	g := c.guard
-	conns := g.txStore.MaxConns()
-	w := g.turns.take(conns)
+func (s *session) awaitTurn(ctx context.Context, polling bool) error {
+	conns := s.db.MaxConns()
+	w := s.turns.take(conns)
 	if w == nil {
 		return nil
 	}
-	for _, d := range splitWait(g.config.StoreTimeout, c.timeLeft(ctx)) {
-		if err := c.awaitGrant(ctx, w, d); err != nil {
-			g.turns.leave(w)
+	for _, d := range splitWait(s.Config.StoreTimeout, s.timeLeft(polling)) {
+		if err := s.awaitGrant(ctx, w, d); err != nil {
+			s.turns.leave(w)
 			return fmt.Errorf("wait for a connection: %w", err)
 		}
-		if g.turns.trySpare(w) {
+		if s.turns.trySpare(w) {
 			return nil
 		}
 	}
-	g.turns.leave(w)
+	s.turns.leave(w)
 	return fmt.Errorf("%w: the pool has no free connection (the guard may use %d of %d), or the server does not reply",
 		context.DeadlineExceeded, turnsFor(conns), conns)
 }
@@ -152,15 +150,14 @@ func (c *txCall) awaitTurn(ctx context.Context) error {
 // timeLeft returns the time until the caller stops waiting for a claim, so that awaitTurn can try
 // the spare connection before then. It returns zero if only StoreTimeout limits the wait.
 //
-// It ignores the deadline of an HTTP request, which also covers the handler. Starting just before
-// it would not save the request, and would take the spare connection from the running handlers.
-func (c *txCall) timeLeft(ctx context.Context) time.Duration {
-	g := c.guard
-	if ctx.Value(pollKey{}) != nil {
-		return g.duplicateWait - g.config.Clock.Now().Lower(c.arrived)
+// It ignores a deadline that also covers the operation, as an HTTP request's does. Starting just before
+// it would not save the request, and would take the spare connection from the running operations.
+func (s *session) timeLeft(polling bool) time.Duration {
+	if polling {
+		return s.Wait - s.Config.Clock.Now().Lower(s.arrived)
 	}
-	deadline, ok := c.caller.Deadline()
-	if !ok || g.servesHTTP {
+	deadline, ok := s.caller.Deadline()
+	if !ok || s.SharedDeadline {
 		return 0
 	}
 	return time.Until(deadline)
@@ -182,21 +179,21 @@ func splitWait(timeout, left time.Duration) []time.Duration {
 }
 
 // awaitGrant waits until w has a turn or d has elapsed. It fails if the call is canceled.
-func (c *txCall) awaitGrant(ctx context.Context, w *turnWaiter, d time.Duration) error {
-	timer := c.guard.config.Clock.NewTimer(d)
+func (s *session) awaitGrant(ctx context.Context, w *turnWaiter, d time.Duration) error {
+	timer := s.Config.Clock.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-w.granted:
 	case <-timer.C():
 	case <-ctx.Done():
-	case <-c.caller.Done(): // a claim that has not been sent needs no claimGrace
+	case <-s.caller.Done(): // a claim that has not been sent needs no claimGrace
 	}
-	return cmp.Or(c.caller.Err(), ctx.Err())
+	return cmp.Or(s.caller.Err(), ctx.Err())
 }
 
 // A turnTx wraps a transaction to give back its turn, the right to use a connection, as soon as that is free.
 type turnTx struct {
-	guardaccess.Tx
+	Tx
 	turns *poolTurns // gets the turn back when the transaction ends
 	ended sync.Once  // gives back the right to use a connection only once
 }

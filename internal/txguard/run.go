@@ -1,0 +1,146 @@
+package txguard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
+	"github.com/quorumlock/quorumlock/internal/storecall"
+	"github.com/quorumlock/quorumlock/internal/txscope"
+)
+
+// A txOutcome says whether an operation's writes are committed, are not, or may yet be.
+type txOutcome uint8
+
+const (
+	notCommitted txOutcome = iota
+	maybeCommitting
+	committed
+)
+
+// uncertainHold is how long locks outlast a commit that was not confirmed.
+const uncertainHold = 5 * time.Second
+
+// Start returns the operation's context, which carries its scope.
+func (s *session) Start(ctx context.Context, _ idempotency.Claim) (context.Context, *idempotency.Ending) {
+	s.scope = newScope(ctx, s.tx, s.Config.ExecTimeout)
+	return s.scope.ctx, nil
+}
+
+// Finish commits the operation's writes and result, commits only the result, or rolls back.
+func (s *session) Finish(ctx context.Context, result idempotency.Result, err error) idempotency.Ending {
+	defer s.Undo(ctx) // in case review panics on the operation's error
+	err = s.review(result, err)
+	tx := s.tx
+	s.tx = nil
+	switch err {
+	case nil:
+		s.outcome = maybeCommitting // in case the store or a hook panics
+		err = s.commit(ctx, tx.Commit, result)
+		s.outcome = commitOutcome(err)
+	case guardcall.ErrReject:
+		err = s.commit(ctx, tx.Reject, result)
+	default:
+		storeErr := s.rollback(ctx, tx)
+		if errors.Is(storeErr, txscope.ErrEnded) {
+			err = fmt.Errorf("idempotency: %w: %w", storeErr, err)
+		}
+		return idempotency.Ending{Err: err, StoreErr: storeErr}
+	}
+	if err != nil {
+		return idempotency.Ending{Err: err, StoreErr: err}
+	}
+	return idempotency.Ending{Result: result}
+}
+
+// Close releases the locks of Hold and, if the transaction has committed, runs the AfterCommit functions.
+func (s *session) Close() {
+	s.scope.stopTimer()
+	s.releaseLocks()
+	if s.outcome == committed {
+		s.scope.afterCommit.run()
+	}
+}
+
+// releaseLocks releases the locks of Hold, but only after uncertainHold if a commit may be running.
+func (s *session) releaseLocks() {
+	locks := s.scope.locks
+	if locks == nil {
+		return
+	}
+	if s.outcome == maybeCommitting {
+		s.Calls.After(context.Background(), uncertainHold, locks.release)
+		return
+	}
+	locks.release()
+}
+
+// review ends the operation's scope, and returns an error if the transaction must roll back: the
+// operation failed, timed out, returned too large a response, or misused or lost a lock. It passes
+// ErrReject through.
+func (s *session) review(result idempotency.Result, err error) error {
+	defer s.scope.cancel(nil)
+	s.scope.markReturned()
+	timedOut := s.scope.ctx.Err() != nil // unless a lease has ended, which is checked afterward
+	forbidden := s.scope.checkCommit()
+	failed := err != nil && err != guardcall.ErrReject
+	switch {
+	case forbidden != nil && !failed:
+		return forbidden
+	case forbidden != nil && !errors.Is(err, forbidden):
+		return fmt.Errorf("%w; the operation returned: %w", forbidden, err)
+	case failed && timedOut:
+		return fmt.Errorf("%w: %w", err, txscope.ErrTimeout)
+	case failed:
+		return err
+	case timedOut:
+		return fmt.Errorf("idempotency: %w", txscope.ErrTimeout)
+	case len(result.Response) > s.Config.MaxResponse:
+		return fmt.Errorf("idempotency: the response has %d bytes, but MaxResponse is %d", len(result.Response), s.Config.MaxResponse)
+	}
+	return err
+}
+
+// commit stores result and commits by calling finish, which is Tx.Commit or Tx.Reject. Its error
+// never matches ErrStoreUnavailable, which would tell the caller that nothing was executed.
+func (s *session) commit(ctx context.Context, finish func(context.Context, []byte, func() error) error, result idempotency.Result) error {
+	response := s.Encode(result)
+	err := s.end(ctx, "complete", func(ctx context.Context) error { return finish(ctx, response, s.scope.checkCommit) })
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, txscope.ErrRolledBack), errors.Is(err, txscope.ErrEnded):
+		return fmt.Errorf("idempotency: commit: %w", err)
+	}
+	unknown := &idempotency.UnknownError{Reason: "the commit was not confirmed", RetryAfter: time.Second, Attempt: 1}
+	return fmt.Errorf("%w: %w", unknown, err)
+}
+
+// commitOutcome returns what the error of session.commit shows about the operation's writes.
+func commitOutcome(err error) txOutcome {
+	switch {
+	case err == nil:
+		return committed
+	case errors.Is(err, idempotency.ErrUnknown):
+		return maybeCommitting
+	}
+	return notCommitted
+}
+
+// rollback rolls back tx, as the traced step "abandon".
+func (s *session) rollback(ctx context.Context, tx Tx) error {
+	return s.end(ctx, "abandon", tx.Rollback)
+}
+
+// end runs call, which commits or rolls back, for at most StoreTimeout, and traces it as step.
+func (s *session) end(ctx context.Context, step string, call func(context.Context) error) error {
+	begun := s.Config.Clock.Now()
+	_, err := storecall.AwaitFor(ctx, &s.Calls, s.Config.StoreTimeout, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, call(ctx)
+	})
+	s.trace(ctx, step, begun, err)
+	return err
+}
