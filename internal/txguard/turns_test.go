@@ -1,4 +1,4 @@
-package idempotency_test
+package txguard_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package idempotency_test
+package txguard_test
 
 import (
 	"cmp"
@@ -87,7 +87,9 @@ func TestTransactionEndings(t *testing.T) {
 
 func TestTransactionRollsBackLargeResponse(t *testing.T) {
 	db := new(fakeDB)
-	_, _, err := db.guard(t, idempotency.Config{MaxResponse: 3}).Do(t.Context(), asked, new(counter).answering("four", 0))
+	_, _, err := db.guard(t, idempotency.Config{MaxResponse: 3}).Do(t.Context(), asked, func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		return idempotency.Result{Response: []byte("four")}, nil
+	})
 	if err == nil {
 		t.Error("Do succeeded")
 	}

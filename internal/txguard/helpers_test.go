@@ -1,4 +1,4 @@
-package idempotency_test
+package txguard_test
 
 import (
 	"context"
@@ -204,4 +204,23 @@ func wantElapsed(t *testing.T, begun time.Time, want time.Duration) {
 	if got := time.Since(begun); got != want {
 		t.Errorf("%v has elapsed, want %v", got, want)
 	}
+}
+
+var (
+	order = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
+	asked = idempotency.Request{Key: order, Fingerprint: "v1:x"}
+)
+
+// attempt calls Do in a new goroutine and recovers any panic, as an HTTP server
+// does. It returns Do's Info and error, and the panic value.
+func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idempotency.Info, panicked any, err error) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() { panicked = recover() }()
+		_, info, err = g.Do(t.Context(), asked, fn)
+	}()
+	<-done
+	return info, panicked, err
 }
