@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"runtime"
 	"strings"
 	"testing"
@@ -56,6 +57,18 @@ func TestFailureNeverFreesKey(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRenewalStopsIfErrorPanicsInUnwrap(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		g := guard(t, memory(), idempotency.Config{})
+		fn := new(counter).failing((*fs.PathError)(nil))
+		_, panicked, _ := attempt(t, g, fn)
+		time.Sleep(15 * time.Second) // one lease
+		if _, _, err := attempt(t, g, fn); panicked == nil || !errors.Is(err, idempotency.ErrUnknown) {
+			t.Errorf("recovered %v, and the retry got %v; want a panic and ErrUnknown", panicked, err)
+		}
+	})
 }
 
 func TestNoEffectFreesKey(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"io/fs"
 	"runtime"
 	"testing"
 	"time"
@@ -29,6 +30,10 @@ func TestTransactionEndings(t *testing.T) {
 		runtime.Goexit()
 		return nil
 	}
+	nilError := func(ctx context.Context) error {
+		pgstore.Hold(ctx, loggingLocker{}, "k") // a mistake, which the guard looks for in the error
+		return (*fs.PathError)(nil)
+	}
 	for name, test := range map[string]struct {
 		fn, commit  func(context.Context) error
 		rollbackErr error
@@ -44,6 +49,7 @@ func TestTransactionEndings(t *testing.T) {
 		"error":                 {fn: failWith(io.EOF), err: io.EOF, stored: true, events: "rollback release"},
 		"panic":                 {fn: panics, aborts: true, events: "rollback release"},
 		"Goexit":                {fn: exits, aborts: true, events: "rollback release"},
+		"panic in Unwrap":       {fn: nilError, aborts: true, events: "rollback release"},
 		"timeout":               {fn: awaitCancel, err: context.DeadlineExceeded, stored: true, events: "rollback release"},
 		"ignored timeout":       {fn: sleepFor(time.Hour), err: context.DeadlineExceeded, stored: true, events: "rollback release"},
 		"failed rollback":       {fn: failWith(io.EOF), rollbackErr: io.ErrClosedPipe, err: io.EOF, events: "rollback release"},
@@ -83,6 +89,21 @@ func TestTransactionEndings(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWaitCoversExecutionThatStartsWhileLocksAreKept(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		db := &fakeDB{commit: failWith(io.EOF)}
+		g := db.guard(t, idempotency.Config{})
+		operate(t.Context(), g, func(ctx context.Context) error {
+			_, err := pgstore.Hold(ctx, loggingLocker{db}, "k")
+			return err
+		})
+		begun := time.Now()
+		time.AfterFunc(time.Second, func() { operate(t.Context(), g, sleepFor(9*time.Second)) })
+		wantError(t, g.Wait(t.Context()), nil)
+		wantElapsed(t, begun, 10*time.Second)
+	})
 }
 
 func TestTransactionRollsBackLargeResponse(t *testing.T) {
