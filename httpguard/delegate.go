@@ -3,6 +3,8 @@ package httpguard
 import (
 	"context"
 	"net/http"
+
+	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 )
 
 // A delegation is a context value through which SubmitOnce and Idempotent agree which of them
@@ -38,7 +40,7 @@ func (s *submitOnce) serveKeyed(w http.ResponseWriter, r *http.Request, next htt
 		s.serveLocked(w, r, r, next)
 		return
 	}
-	serveCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
+	reqbody.ServeCopy(next, w, withDelegation(r, delegation{once: s, original: r}))
 }
 
 // offerToSubmitOnce passes to next a request that i does not guard by its key. It does so directly
@@ -53,7 +55,7 @@ func (i *idempotent) offerToSubmitOnce(w http.ResponseWriter, r *http.Request, n
 	case d.once != nil && d.once.hasKey(r):
 		d.once.serveLocked(w, withDelegation(r, delegation{}), d.original, next)
 	case len(r.Header[i.KeyHeader]) > 0:
-		serveCopy(next, w, withDelegation(r, delegation{declined: true}))
+		reqbody.ServeCopy(next, w, withDelegation(r, delegation{declined: true}))
 	default:
 		next.ServeHTTP(w, r)
 	}

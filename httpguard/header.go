@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// standardHeader is the header defined by draft-ietf-httpapi-idempotency-key-header.
+const standardHeader = "Idempotency-Key"
+
 // storable is the set of headers stored by default. They describe the result
 // rather than a particular HTTP exchange.
 var storable = headerSet("Content-Type", "X-Content-Type-Options", "Content-Language", "Content-Encoding", "Content-Disposition",
@@ -80,49 +83,4 @@ func storedHeader(before, after http.Header, allowed map[string]bool) http.Heade
 		stored[name] = slices.Clone(values)
 	}
 	return stored
-}
-
-// cumulative is the set of headers to which a handler and its middleware add values independently.
-var cumulative = headerSet("Set-Cookie", "Vary", "Link", "Server-Timing")
-
-// applyHeaderDiff applies the differences between before and after to h. It keeps other entries,
-// because outer middleware may add headers while the handler runs, or whenever a status is written.
-func applyHeaderDiff(h, before, after http.Header) {
-	for name, old := range before {
-		if _, kept := after[name]; kept {
-			continue
-		}
-		h[name] = mergeValues(name, h[name], old, nil)
-		if len(h[name]) == 0 {
-			delete(h, name)
-		}
-	}
-	for name, values := range after {
-		if old, existed := before[name]; !existed || !slices.Equal(values, old) {
-			h[name] = mergeValues(name, h[name], old, values)
-		}
-	}
-}
-
-// mergeValues returns the values of the header name, which the handler changed from before to after while
-// middleware changed it from before to current. For a cumulative header, such as Set-Cookie or Vary, it
-// applies the handler's additions and removals to current. For any other, the handler's values win.
-func mergeValues(name string, current, before, after []string) []string {
-	if !cumulative[name] || slices.Equal(current, before) {
-		return slices.Clone(after)
-	}
-	kept := withoutValues(current, withoutValues(before, after))
-	added := withoutValues(after, before)
-	return append(kept, added...)
-}
-
-// withoutValues returns a copy of values that lacks one occurrence of each element of removed.
-func withoutValues(values, removed []string) []string {
-	values = slices.Clone(values)
-	for _, value := range removed {
-		if i := slices.Index(values, value); i >= 0 {
-			values = slices.Delete(values, i, i+1)
-		}
-	}
-	return values
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
@@ -41,15 +42,15 @@ func (i *idempotent) serveWindowed(w http.ResponseWriter, r *http.Request, princ
 	if !ok {
 		return
 	}
-	defer removeUploads(r, r.MultipartForm)
-	buffered := r.Body.(*bufferedBody)
+	defer reqbody.RemoveUploads(r, r.MultipartForm)
+	buffered := r.Body.(*reqbody.Body)
 	c := guardCall{Options: guardcall.Options{Wait: i.Wait, Window: i.KeylessWindow, SharedDeadline: true}, keyless: true}
 	c.Fingerprint = i.windowedFingerprint(r, body)
-	rewindBody(r, buffered) // for Operation
+	reqbody.Rewind(r, buffered) // for Operation
 	// Add the path, which can name the resource: a custom Operation and Fingerprint may both omit it.
 	identity := fmt.Appendf(nil, "%s %s %s", r.Method, keylessPath(r, i.PathAliases), c.Fingerprint)
 	c.Key = i.scopeKey(r, principal, fmt.Sprintf("%x", sha256.Sum256(identity)))
-	rewindBody(r, buffered)
+	reqbody.Rewind(r, buffered)
 	i.runOrReplay(w, r, c, next)
 }
 

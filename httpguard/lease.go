@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
@@ -13,27 +14,27 @@ import (
 // the response if its Effect is Final. If the guard does not run next, it replays a response or sends a problem.
 func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
 	c.RunDegraded = i.RunDegraded
-	rec := newRecorder(w, i.MaxResponse)
+	rec := recorder.New(w, i.MaxResponse)
 	result, info, err := i.guard.DoWith(r.Context(), c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		if ex.Degraded {
-			rec.Header().Set(degradedHeader, "true")
+			rec.Writer().Header().Set(degradedHeader, "true")
 		}
 		run := runHandler(ctx, ex, rec, r, next)
 		switch {
-		case rec.status == 0 && ctx.Err() != nil:
+		case rec.State().Status == 0 && ctx.Err() != nil:
 			// The implicit 200 of net/http would wrongly report success.
-			i.outcomeUnknownProblem(c, "", 0).write(rec, r, i.DocsURL)
-			rec.discardWrites = true
-			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.status))
-		case rec.isSilent() && isEchoOrGin(w):
+			i.outcomeUnknownProblem(c, "", 0).write(rec.Writer(), r, i.DocsURL)
+			rec.DiscardWrites()
+			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.State().Status))
+		case rec.State().Silent && recorder.IsEchoOrGin(w):
 			return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
 		}
-		rec.setDefaultStatus()
-		effect := i.decideEffect(c, run, rec.status)
+		rec.FinalStatus()
+		effect := i.decideEffect(c, run, rec.State().Status)
 		if effect != Final {
-			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.status))
+			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.State().Status))
 		}
-		if rec.status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
+		if rec.State().Status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
 			return i.encodeResponse(rec), guardcall.ErrReject
 		}
 		return i.encodeResponse(rec), nil
@@ -42,10 +43,10 @@ func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guar
 	switch {
 	case !info.Ran:
 		i.answerWithoutRunning(w, r, c, result, err)
-	case notStored && i.StrictPersist && !rec.sent:
+	case notStored && i.StrictPersist && !rec.State().Sent:
 		c.notStoredProblem().write(w, r, i.DocsURL)
 	default:
-		rec.finish()
+		rec.Finish()
 	}
 }
 

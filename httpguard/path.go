@@ -3,6 +3,7 @@ package httpguard
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -42,7 +43,7 @@ func newPathMark(r *http.Request) pathMark {
 	var text []byte
 	for segment := range strings.SplitSeq(sentPath(r), "/") {
 		plain, _ := url.PathUnescape(segment) // the path's escapes are valid
-		text = appendLengthPrefixed(text, []byte(plain))
+		text = append(binary.BigEndian.AppendUint64(text, uint64(len(plain))), plain...)
 	}
 	return pathMark(fmt.Sprintf("%s%.16x", pathLabel, sha256.Sum256(text)))
 }

@@ -7,20 +7,23 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
+	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 // encodeResponse returns the recorded response in its stored form. If the response is too large,
 // truncated or gRPC, the result is a tombstone, which keeps only the status and the Location header.
-func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
-	response, complete := rec.response(i.allowed)
+func (i *idempotent) encodeResponse(rec *recorder.Recorder) idempotency.Result {
+	status, header, body, complete := rec.Response(func(before, after http.Header) http.Header { return storedHeader(before, after, i.allowed) })
+	response := Response{status, header, body}
 	if i.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
 		i.Redact(&response)
 	}
 	result := response.Result()
 	fits := complete && int64(len(result.Response)) <= i.MaxResponse
-	if fits && !isGRPC(rec.snapshot) {
+	if fits && !isGRPC(rec.State().Header) {
 		return result
 	}
 	tombstone := Response{Status: response.Status, Header: http.Header{}}
@@ -73,8 +76,8 @@ func decompressIfRefused(stored *Response, r *http.Request, limit int64) bool {
 	if coding == "" || coding == "identity" || len(stored.Body) == 0 || acceptsEncoding(r, coding) {
 		return true
 	}
-	out, status := newDecompressor(coding, bytes.NewReader(stored.Body))
-	if status != decompressed { // without this Vary, the handler may send its encoding to every client
+	out, ok := normalize.Decompressor(coding, stored.Body)
+	if !ok { // without this Vary, the handler may send its encoding to every client
 		return !strings.Contains(strings.ToLower(strings.Join(stored.Header["Vary"], ",")), "accept-encoding")
 	}
 	plain, err := io.ReadAll(http.MaxBytesReader(nil, io.NopCloser(out), limit))

@@ -9,6 +9,7 @@ import (
 	"net/textproto"
 	"strconv"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -64,7 +65,7 @@ func (r Response) Send(w http.ResponseWriter) error {
 	for name, values := range r.Header {
 		w.Header()[name] = values
 	}
-	if bodyAllowed(r.Status) {
+	if recorder.BodyAllowed(r.Status) {
 		if _, declared := r.Header["Content-Length"]; declared {
 			w.Header().Set("Content-Length", strconv.Itoa(len(r.Body)))
 		}
@@ -73,7 +74,7 @@ func (r Response) Send(w http.ResponseWriter) error {
 		}
 	}
 	w.WriteHeader(r.Status)
-	return writeBody(w, r.Body)
+	return recorder.WriteBody(w, r.Body)
 }
 
 // format starts each stored response. It identifies Result's encoding, which resembles HTTP/1.1.
@@ -97,9 +98,4 @@ func decodeResponse(result idempotency.Result) (Response, error) {
 	r.Header = http.Header(header)
 	r.Body, err = io.ReadAll(text.R)
 	return r, err
-}
-
-// bodyAllowed reports whether a response with status may have a body (RFC 9110, section 6.4.1).
-func bodyAllowed(status int) bool {
-	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
 }

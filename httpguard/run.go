@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
+	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -76,16 +78,16 @@ func RunOf(ctx context.Context) *Run {
 const runKey = "quorumlock.run"
 
 // runHandler calls next, which writes to rec, with a Run for ex, and returns that Run. A panic discards the buffer.
-func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder, r *http.Request, next http.Handler) *Run {
+func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder.Recorder, r *http.Request, next http.Handler) *Run {
 	returned := false
 	defer func() {
 		if !returned {
-			rec.abort()
+			rec.Abort()
 		}
 	}()
 	run := &Run{Execution: ex}
 	//lint:ignore SA1029 see runKey
-	serveCopy(next, rec, r.WithContext(context.WithValue(ctx, runKey, run)))
+	reqbody.ServeCopy(next, rec.Writer(), r.WithContext(context.WithValue(ctx, runKey, run)))
 	returned = true
 	return run
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/quorumlock/quorumlock/httpguard/internal/submit"
 )
 
 // SubmitConfig configures [SubmitOnce]. Only Principal is required.
@@ -94,7 +96,7 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 		c.MaxBody = defaultMaxBody
 	}
 	if c.Intent == nil {
-		c.Intent = defaultIntent
+		c.Intent = submit.DefaultIntent
 	}
 	if c.Message == "" {
 		c.Message = defaultMessage

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
+	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
 	"github.com/quorumlock/quorumlock/internal/txscope"
@@ -14,17 +16,17 @@ import (
 // runInTx runs next in a transaction that also stores its response, and answers once that has
 // ended. If the guard does not run next, runInTx replays the stored response or sends a problem.
 func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
-	rec := newTxRecorder(w, i.MaxResponse)
-	ctx, removeKept := keepUploads(r.Context())
+	rec := recorder.NewTx(w, i.MaxResponse)
+	ctx, removeKept := reqbody.KeepUploads(r.Context())
 	defer removeKept()
 	result, info, err := i.guard.DoWith(ctx, c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		ending := i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
+		ending := i.chooseEnding(w, c, runHandler(ctx, ex, rec, r, next), rec)
 		if ending != nil && ending != guardcall.ErrReject {
 			return idempotency.Result{}, ending
 		}
 		result := i.encodeResponse(rec)
 		if result.Tombstone {
-			return idempotency.Result{}, tooLargeMistake(rec.limit)
+			return idempotency.Result{}, tooLargeMistake(i.MaxResponse)
 		}
 		return result, ending
 	})
@@ -45,16 +47,16 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 	if !ok {
 		return
 	}
-	defer removeUploads(r, r.MultipartForm)
-	rec := newTxRecorder(w, max(i.MaxResponse, maxUnstored))
-	ctx, removeKept := keepUploads(r.Context())
+	defer reqbody.RemoveUploads(r, r.MultipartForm)
+	rec := recorder.NewTx(w, max(i.MaxResponse, maxUnstored))
+	ctx, removeKept := reqbody.KeepUploads(r.Context())
 	defer removeKept()
-	buffered := r.Body.(*bufferedBody)
+	buffered := r.Body.(*reqbody.Body)
 	c.Key = i.scopeKey(r, principal, "")
-	rewindUnlessReplaced(r, buffered)
+	reqbody.RewindUnlessReplaced(r, buffered)
 	_, info, err := i.guard.DoWith(ctx, c.Request, c.Options,
 		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-			return idempotency.Result{}, i.chooseEnding(c, runHandler(ctx, ex, rec, r, next), rec)
+			return idempotency.Result{}, i.chooseEnding(w, c, runHandler(ctx, ex, rec, r, next), rec)
 		})
 	if !info.Ran {
 		i.problemForError(r, c, idempotency.Result{}, err).write(w, r, i.DocsURL)
@@ -65,36 +67,36 @@ func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, princ
 
 // chooseEnding tells the guard how to end the transaction of a handler that has returned. It returns
 // nil to commit, guardcall.ErrReject to commit only the record, or the reason to roll back.
-func (i *idempotent) chooseEnding(c guardCall, run *Run, rec *recorder) error {
+func (i *idempotent) chooseEnding(w http.ResponseWriter, c guardCall, run *Run, rec *recorder.Recorder) error {
 	switch {
-	case rec.status == 0 && isEchoOrGin(rec.w):
+	case rec.State().Status == 0 && recorder.IsEchoOrGin(w):
 		return errRouterSilence
-	case rec.status == 0: // a router may be about to send an error
+	case rec.State().Status == 0: // a router may be about to send an error
 		return mistake("wrote no response")
-	case failsWithStatusOK(rec.snapshot):
+	case failsWithStatusOK(rec.State().Header):
 		return mistake("answered in a protocol that reports failures with status 200")
-	case rec.overflowed:
-		return tooLargeMistake(rec.limit)
-	case rec.isTruncated():
+	case rec.State().Overflowed:
+		return tooLargeMistake(rec.Limit())
+	case rec.State().Truncated:
 		return mistake("wrote a response shorter than its Content-Length")
 	case run.effect == Final:
 		return nil
 	}
-	effect := i.decideEffect(c, run, rec.status)
-	success := rec.status < http.StatusBadRequest
+	effect := i.decideEffect(c, run, rec.State().Status)
+	success := rec.State().Status < http.StatusBadRequest
 	switch {
-	case success && rec.failedLate:
-		return mistake(fmt.Sprintf("reported status 500 after status %d, as after a recovered panic", rec.status))
+	case success && rec.State().FailedLate:
+		return mistake(fmt.Sprintf("reported status 500 after status %d, as after a recovered panic", rec.State().Status))
 	case success && effect == Final:
 		return nil
 	case success:
-		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.status))
+		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.State().Status))
 	case effect == Final && !c.keyless:
 		return guardcall.ErrReject
 	case effect == NoEffect:
-		return idempotency.NoEffect(statusError(rec.status))
+		return idempotency.NoEffect(statusError(rec.State().Status))
 	}
-	return statusError(rec.status)
+	return statusError(rec.State().Status)
 }
 
 // A mistake is an error by a handler that keeps the guard from committing and from sending the
@@ -112,9 +114,9 @@ func tooLargeMistake(limit int64) mistake {
 // answerAfterTx responds once the transaction has ended with err. It sends the handler's response
 // after a commit, or after a rollback that its status caused. Otherwise, or if the handler misused
 // the transaction or lost a lock, it sends a problem.
-func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c guardCall, rec *recorder, err error) {
+func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c guardCall, rec *recorder.Recorder, err error) {
 	if err != nil {
-		retractSuccess(w)
+		recorder.RetractSuccess(w)
 	}
 	cause, isMistake := errors.AsType[mistake](err)
 	holdMistake, misusedHold := errors.AsType[txscope.HoldMistake](err)
@@ -127,7 +129,7 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 	case errors.Is(err, txscope.ErrLockEnded):
 		c.lockEndedProblem().write(w, r, i.DocsURL)
 	case err == nil, reportedFailure:
-		rec.finish()
+		rec.Finish()
 	case errors.Is(err, txscope.ErrTimeout):
 		rolledBackProblem("exceeded ExecTimeout").write(w, r, i.DocsURL)
 	case errors.Is(err, txscope.ErrStatementFailed):
@@ -140,3 +142,7 @@ func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c gua
 		c.notStoredProblem().write(w, r, i.DocsURL)
 	}
 }
+
+// errRouterSilence reports that a handler behind Echo or Gin wrote no response. It is stored as the
+// reason for an unknown outcome, so it must be short.
+const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")

@@ -1,4 +1,4 @@
-package httpguard
+package keyheader
 
 import (
 	"strings"
@@ -56,7 +56,7 @@ func TestParseKeyFollowsDraft(t *testing.T) {
 			if strict && c.loose {
 				want = ""
 			}
-			got, err := parseKey(c.lines, strict)
+			got, err := Parse(c.lines, strict)
 			if got != want || (err == nil) != (want != "") {
 				t.Errorf("%q, strict %t: %q, %v; want %q", c.lines, strict, got, err, want)
 			}
@@ -71,7 +71,7 @@ func FuzzParseKey(f *testing.F) {
 	f.Add(`abc`)
 	f.Add(`"a";p=1`)
 	f.Fuzz(func(t *testing.T, line string) {
-		key, err := parseKey([]string{line}, false)
+		key, err := Parse([]string{line}, false)
 		if err != nil {
 			return
 		}
@@ -79,7 +79,7 @@ func FuzzParseKey(f *testing.F) {
 			t.Errorf("%q parsed as invalid key %q", line, key)
 		}
 		quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(key) + `"`
-		if again, err := parseKey([]string{quoted}, true); again != key || err != nil {
+		if again, err := Parse([]string{quoted}, true); again != key || err != nil {
 			t.Errorf("%q in quotes is %q, %v", key, again, err)
 		}
 	})
@@ -93,7 +93,7 @@ func TestParseKeyNamesInvalidCharacter(t *testing.T) {
 		"a\u200b": `character '\u200b' at offset 1 is not printable ASCII`,
 		`a b`:     `character ' ' at offset 1 is not allowed in an unquoted key`,
 	} {
-		if _, err := parseKey([]string{text}, false); err == nil || err.Error() != want {
+		if _, err := Parse([]string{text}, false); err == nil || err.Error() != want {
 			t.Errorf("%q: got %v, want %s", text, err, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package httpguard
+package submit
 
 import (
 	"context"
@@ -16,10 +16,10 @@ type graceContext struct {
 	err  error         // what Err returns; set before done is closed
 }
 
-// outlastDisconnect returns a context that lets a handler keep running after its client
+// OutlastDisconnect returns a context that lets a handler keep running after its client
 // disconnects. It is done when parent is, but a cancellation without a cause is delayed. The delay
 // ends after grace from now, at parent's deadline, or when endGrace is called, whichever is first.
-func outlastDisconnect(parent context.Context, grace time.Duration) (ctx context.Context, endGrace func()) {
+func OutlastDisconnect(parent context.Context, grace time.Duration) (ctx context.Context, endGrace func()) {
 	until := time.Now().Add(grace)
 	deadline, hasDeadline := parent.Deadline()
 	endsAtDeadline := hasDeadline && !deadline.After(until)

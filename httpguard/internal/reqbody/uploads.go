@@ -1,4 +1,4 @@
-package httpguard
+package reqbody
 
 import (
 	"context"
@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// removeUploads deletes the temporary files of a multipart form that was parsed on r, a copy of a
+// RemoveUploads deletes the temporary files of a multipart form that was parsed on r, a copy of a
 // request; net/http does so only for the original. It spares inherited, the form that r had when it
-// was copied. If r's context comes from keepUploads, the deletion waits for its remove function.
-func removeUploads(r *http.Request, inherited *multipart.Form) {
+// was copied. If r's context comes from KeepUploads, the deletion waits for its remove function.
+func RemoveUploads(r *http.Request, inherited *multipart.Form) {
 	if r.MultipartForm == nil || r.MultipartForm == inherited {
 		return
 	}
@@ -20,15 +20,15 @@ func removeUploads(r *http.Request, inherited *multipart.Form) {
 	}
 }
 
-// serveCopy passes r, a copy of a request, to next, and then removes the uploads that next parsed.
-func serveCopy(next http.Handler, w http.ResponseWriter, r *http.Request) {
-	defer removeUploads(r, r.MultipartForm)
+// ServeCopy passes r, a copy of a request, to next, and then removes the uploads that next parsed.
+func ServeCopy(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	defer RemoveUploads(r, r.MultipartForm)
 	next.ServeHTTP(w, r)
 }
 
-// keepUploads returns a context whose requests keep their uploads until remove is called, so that
+// KeepUploads returns a context whose requests keep their uploads until remove is called, so that
 // the functions of pgstore.AfterCommit can read them.
-func keepUploads(ctx context.Context) (_ context.Context, remove func()) {
+func KeepUploads(ctx context.Context) (_ context.Context, remove func()) {
 	kept := new(keptUploads)
 	return context.WithValue(ctx, keptUploadsKey{}, kept), kept.remove
 }

@@ -1,7 +1,8 @@
-package httpguard
+package submit
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -16,14 +17,7 @@ var errHeldLocally = fmt.Errorf("httpguard: duplicate submission in this process
 // result. Separate attempts would queue behind each other, and the delay would make the Locker appear unavailable.
 type lockAttempt struct {
 	done      chan struct{} // closed when the attempt has ended, so that waiting duplicates can read its result
-	admission               // result for the waiting duplicates
-}
-
-// An admission is SubmitOnce's decision whether a request may run, with its cause.
-type admission struct {
-	Decision
-	err   error     // why the lock was not acquired, or nil
-	until time.Time // if Refused, when the conflicting lease may expire
+	admission Admission     // result for the waiting duplicates
 }
 
 // attemptTable lets duplicate requests in this process share the lock attempts of one SubmitOnce middleware. An
@@ -41,7 +35,10 @@ func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created b
 	if existing := t.open[key]; existing != nil {
 		return existing, false
 	}
-	attempt = &lockAttempt{done: make(chan struct{}), admission: admission{Decision: Abandoned}}
+	attempt = &lockAttempt{done: make(chan struct{}), admission: Admission{Decision: Abandoned}}
+	if t.open == nil {
+		t.open = map[string]*lockAttempt{}
+	}
 	t.open[key] = attempt
 	return attempt, true
 }
@@ -55,60 +52,60 @@ func (t *attemptTable) remove(key string, attempt *lockAttempt) {
 	}
 }
 
-// admit decides whether a request may run, by locking key or by sharing the result of a duplicate's attempt
-// to do so. If the request may run, admit also returns a lease, which may be local to this process.
-func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
+// Admit decides whether a request may run, by locking key or by sharing the result of a duplicate's attempt
+// to do so. If the request may run, Admit also returns a lease, which may be local to this process.
+func (g *Gate) Admit(ctx context.Context, key string) (Admission, Lease) {
 	for {
-		attempt, created := s.attempts.loadOrCreate(key)
+		attempt, created := g.attempts.loadOrCreate(key)
 		if created {
-			return s.runAttempt(ctx, key, attempt)
+			return g.runAttempt(ctx, key, attempt)
 		}
 		select {
 		case <-attempt.done:
 		case <-ctx.Done():
-			return admission{Decision: Abandoned, err: ctx.Err()}, nil
+			return Admission{Decision: Abandoned, Err: ctx.Err()}, nil
 		}
-		if attempt.Decision != Abandoned { // retry if Abandoned: the client that made the attempt disconnected
+		if attempt.admission.Decision != Abandoned { // retry if Abandoned: the client that made the attempt disconnected
 			return attempt.admission, nil
 		}
 	}
 }
 
 // runAttempt tries to lock key, and publishes the result to the duplicates that wait for attempt.
-func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm admission, lease Lease) {
+func (g *Gate) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm Admission, lease Lease) {
 	leaveOpen := false
 	defer func() { // deferred so that it runs even if the Locker panics
 		if !leaveOpen {
-			s.attempts.remove(key, attempt)
+			g.attempts.remove(key, attempt)
 		}
 		close(attempt.done)
 	}()
 	begun := time.Now()
 	// Do not cancel the attempt when its client disconnects. A canceled attempt could
 	// briefly leave the key locked without a holder, rejecting the next submission.
-	lockCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.TTL)
+	lockCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.TTL)
 	defer cancel()
 	err := ctx.Err()
 	if err == nil {
-		lease, err = s.locker.TryAcquire(lockCtx, key)
+		lease, err = g.TryAcquire(lockCtx, key)
 	}
 	if err == nil && ctx.Err() != nil {
 		lease.Release(lockCtx)
 		lease, err = nil, ctx.Err()
 	}
-	adm = admission{Decision: s.decide(ctx, err), err: err}
+	adm = Admission{Decision: g.decide(ctx, err), Err: err}
 	switch adm.Decision {
 	case Refused:
-		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
+		adm.Until = time.Now().Add(g.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
-		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
+		attempt.admission = Admission{Refused, errHeldLocally, begun.Add(g.TTL + g.Margin)}
 		// A localLease keeps rejecting duplicates in this process. Use one if the Locker is
 		// unavailable, and with renewal, in case the Locker's lease is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
-			leaveOpen, lease = true, s.newLocalLease(key, attempt)
-		case s.Renew || s.hold > 0:
-			leaveOpen, lease = true, &combinedLease{lease, s.newLocalLease(key, attempt)}
+			leaveOpen, lease = true, g.newLocalLease(key, attempt)
+		case g.Renew || g.Hold > 0:
+			leaveOpen, lease = true, &combinedLease{lease, g.newLocalLease(key, attempt)}
 		}
 		return adm, lease
 	}
@@ -143,10 +140,10 @@ type localLease struct {
 }
 
 // newLocalLease returns a lease that makes this process reject duplicates of key, by keeping
-// attempt in s.attempts. It expires after the same time as a lease from the Locker.
-func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
-	end := func() { s.attempts.remove(key, attempt) }
-	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}
+// attempt in g.attempts. It expires after the same time as a lease from the Locker.
+func (g *Gate) newLocalLease(key string, attempt *lockAttempt) *localLease {
+	end := func() { g.attempts.remove(key, attempt) }
+	return &localLease{end, time.AfterFunc(g.TTL+g.Margin, end)}
 }
 
 // KeepAlive cancels the expiry, so that the lease lasts until Release.
@@ -157,4 +154,19 @@ func (l *localLease) Release(context.Context) error {
 	l.timer.Stop()
 	l.end()
 	return nil
+}
+
+// decide returns the decision for a request whose lock attempt returned err.
+func (g *Gate) decide(ctx context.Context, err error) Decision {
+	switch {
+	case err == nil:
+		return Admitted
+	case errors.Is(err, redlock.ErrHeld):
+		return Refused
+	case ctx.Err() != nil:
+		return Abandoned
+	case g.RequireLock:
+		return Unavailable
+	}
+	return Bypassed
 }

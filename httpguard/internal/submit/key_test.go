@@ -1,4 +1,4 @@
-package httpguard
+package submit
 
 import (
 	"net/http/httptest"
@@ -9,7 +9,7 @@ import (
 // The bound leaves room for a prefix within the maximum lock key length.
 func TestSubmitKeyIsNeverTooLongForTheLock(t *testing.T) {
 	r := httptest.NewRequest(strings.Repeat("M", 300), "/"+strings.Repeat("p", 3000), nil)
-	if key := submitKey(strings.Repeat("ü", 3000), r, false, nil); len(key) > 3*maxEscapedPart+32 {
+	if key := Key(strings.Repeat("ü", 3000), r, r.URL.EscapedPath(), nil); len(key) > 3*maxEscapedPart+32 {
 		t.Errorf("%d bytes", len(key))
 	}
 }
@@ -26,7 +26,7 @@ func FuzzSubmitKeyTellsSubmissionsApart(f *testing.F) {
 		key := func(user, method, path, body string) string {
 			r := httptest.NewRequest("POST", "/", nil)
 			r.Method, r.URL.Path = method, path
-			return submitKey(user, r, false, defaultIntent(r, []byte(body)))
+			return Key(user, r, r.URL.EscapedPath(), DefaultIntent(r, []byte(body)))
 		}
 		same := userA == userB && methodA == methodB && pathA == pathB &&
 			(bodyA == bodyB || bodyA+bodyB == "{}") // an empty body equals an empty object

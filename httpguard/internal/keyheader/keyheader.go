@@ -1,4 +1,5 @@
-package httpguard
+// Package keyheader parses the Idempotency-Key header.
+package keyheader
 
 import (
 	"errors"
@@ -8,15 +9,12 @@ import (
 	"unicode/utf8"
 )
 
-// standardHeader is the header defined by draft-ietf-httpapi-idempotency-key-header.
-const standardHeader = "Idempotency-Key"
-
 const maxKey = 255 // bytes, without quotes
 
-// parseKey returns the idempotency key in the given header values. The IETF draft requires a quoted
+// Parse returns the idempotency key in the given header values. The IETF draft requires a quoted
 // String (RFC 9651), but most clients omit the quotes, so both forms are accepted unless strict is
 // set. The error text is sent to the client.
-func parseKey(lines []string, strict bool) (string, error) {
+func Parse(lines []string, strict bool) (string, error) {
 	if len(lines) != 1 {
 		return "", fmt.Errorf("it must appear exactly once, but appears %d times", len(lines))
 	}

@@ -1,4 +1,4 @@
-package httpguard
+package normalize
 
 import (
 	"bytes"
@@ -64,9 +64,9 @@ func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byt
 	if disposition["filename"] == "" {
 		c, err := n.normalizeContent(part.Header.Get("Content-Type"), "", body)
 		if err == nil {
-			body, representation = n.scheme.Text(c.text), c.representation
+			body, representation = n.scheme.Text(c.Text), c.Representation
 		}
-		opaque = err != nil || c.opaque
+		opaque = err != nil || c.Opaque
 	}
 	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(representation)), body), opaque
 }

@@ -1,7 +1,6 @@
-package httpguard
+package normalize
 
 import (
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -29,7 +28,5 @@ func TestBudgetIsReleasedAfterPanic(t *testing.T) {
 			t.Errorf("budget held during the call: %t, after it: %t; want true, false and a panic", held, isHeld())
 		}
 	}()
-	r := httptest.NewRequest("POST", "/orders", nil)
-	r.Header.Set("Content-Type", "application/json")
-	Fingerprint(scheme, r, []byte(`"`+strings.Repeat("x", freeSize)+`"`))
+	Format{Scheme: scheme, ContentType: "application/json"}.Body([]byte(`"`+strings.Repeat("x", freeSize)+`"`), false)
 }

@@ -1,4 +1,5 @@
-package httpguard
+// Package recorder withholds a handler's response until it has been stored or committed.
+package recorder
 
 import (
 	"bytes"
@@ -8,20 +9,20 @@ import (
 	"time"
 )
 
-// A recorder is an http.ResponseWriter that buffers a response so that it can
+// A writer is an http.ResponseWriter that buffers a response so that it can
 // be stored before the client receives it. Once the body exceeds limit bytes,
 // the response cannot be stored and is streamed to the client instead.
 //
-// The buffered response is sent as the handler wrote it. The recorder adds no Content-Length or
+// The buffered response is sent as the handler wrote it. The writer adds no Content-Length or
 // Content-Type, because outer middleware may compress the body.
 //
-// The recorder has no Unwrap or Hijack method, because either would let the client see a response
+// The writer has no Unwrap or Hijack method, because either would let the client see a response
 // that may still change. With Unwrap, flushing the underlying writer could even send the default
 // status 200 while the handler's 201 is still buffered.
 //
 // Flushing a buffered response sends nothing but reports success, because some
 // frameworks panic if a flush fails.
-type recorder struct {
+type writer struct {
 	w      http.ResponseWriter // the underlying writer, which sends to the client
 	before http.Header         // a copy of w's headers from before the handler ran
 	header http.Header         // headers that the handler modifies
@@ -45,22 +46,57 @@ type recorder struct {
 	overflowed  bool // a write has failed because the response must wait for a commit but exceeds MaxResponse
 }
 
-// newRecorder returns a writer that withholds a response from w for storing, but streams one beyond limit bytes.
-func newRecorder(w http.ResponseWriter, limit int64) *recorder {
-	return &recorder{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushedAt: -1}
+// A Recorder is the middleware's view of a response. The handler gets only its Writer, because
+// frameworks probe a writer for methods such as Status.
+type Recorder struct{ writer }
+
+// New returns a Recorder that withholds a response from w for storing, but streams one beyond limit bytes.
+func New(w http.ResponseWriter, limit int64) *Recorder {
+	return &Recorder{writer{w: w, before: w.Header().Clone(), header: w.Header().Clone(), limit: limit, declaredLength: -1, flushedAt: -1}}
 }
 
-// newTxRecorder returns a writer that withholds a response until its transaction ends. Writes beyond limit fail.
-func newTxRecorder(w http.ResponseWriter, limit int64) *recorder {
-	r := newRecorder(w, limit)
+// NewTx returns a Recorder that withholds a response until its transaction ends. Writes beyond limit fail.
+func NewTx(w http.ResponseWriter, limit int64) *Recorder {
+	r := New(w, limit)
 	r.neverStream = true
 	return r
+}
+
+// Writer returns the writer for the handler.
+func (r *Recorder) Writer() http.ResponseWriter { return &r.writer }
+
+// Limit returns the limit that r was created with.
+func (r *Recorder) Limit() int64 { return r.limit }
+
+// A State describes a response.
+type State struct {
+	Status     int         // zero if none is set
+	Header     http.Header // the headers when the status was set
+	Silent     bool        // the handler has neither written nor flushed
+	Sent       bool        // the response has exceeded the limit, and is being streamed
+	Overflowed bool        // the response has exceeded the limit, and a write has failed
+	Truncated  bool        // the body is shorter than its Content-Length
+	FailedLate bool        // a later status was 500, as from middleware that has recovered a panic
+}
+
+// State returns what the handler has done so far.
+func (r *Recorder) State() State {
+	return State{r.status, r.snapshot, r.isSilent(), r.sent, r.overflowed, r.isTruncated(), r.failedLate}
+}
+
+// DiscardWrites ignores further writes, so that a router cannot append to the guard's problem.
+func (r *Recorder) DiscardWrites() { r.discardWrites = true }
+
+// FinalStatus returns the status, which it sets to 200 if the handler has not set one.
+func (r *Recorder) FinalStatus() int {
+	r.setDefaultStatus()
+	return r.status
 }
 
 var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 
 // Header returns the headers that the handler modifies, or the underlying writer's once buffering is bypassed.
-func (r *recorder) Header() http.Header {
+func (r *writer) Header() http.Header {
 	if r.passThrough {
 		return r.w.Header()
 	}
@@ -69,7 +105,7 @@ func (r *recorder) Header() http.Header {
 
 // WriteHeader records the first final status, and sends no later one. Informational responses, such
 // as 103 Early Hints, are sent immediately and are not stored.
-func (r *recorder) WriteHeader(status int) {
+func (r *writer) WriteHeader(status int) {
 	if r.passThrough {
 		r.w.WriteHeader(status)
 		return
@@ -92,7 +128,7 @@ func (r *recorder) WriteHeader(status int) {
 }
 
 // setStatus records status, a snapshot of the current headers, and any Content-Length in them.
-func (r *recorder) setStatus(status int) {
+func (r *writer) setStatus(status int) {
 	r.status = status
 	r.snapshot = r.header.Clone()
 	if n, err := strconv.ParseInt(r.header.Get("Content-Length"), 10, 64); err == nil && n >= 0 {
@@ -101,7 +137,7 @@ func (r *recorder) setStatus(status int) {
 }
 
 // Write buffers p. Beyond MaxResponse, it streams the response instead, or fails if that must wait for a commit.
-func (r *recorder) Write(p []byte) (int, error) {
+func (r *writer) Write(p []byte) (int, error) {
 	switch {
 	case r.passThrough:
 		return r.w.Write(p)
@@ -110,7 +146,7 @@ func (r *recorder) Write(p []byte) (int, error) {
 	}
 	r.answered = true
 	r.setDefaultStatus()
-	if !bodyAllowed(r.status) {
+	if !BodyAllowed(r.status) {
 		return 0, http.ErrBodyNotAllowed
 	}
 	if len(p) == 0 {
@@ -136,7 +172,7 @@ func (r *recorder) Write(p []byte) (int, error) {
 }
 
 // setDefaultStatus sets the status to 200 if the handler has not set one.
-func (r *recorder) setDefaultStatus() {
+func (r *writer) setDefaultStatus() {
 	if r.status == 0 {
 		r.setStatus(http.StatusOK)
 		r.implied = true
@@ -144,7 +180,7 @@ func (r *recorder) setDefaultStatus() {
 }
 
 // sendBuffered sends the status, headers and buffered body to the client.
-func (r *recorder) sendBuffered() error {
+func (r *writer) sendBuffered() error {
 	r.sent = true
 	applyHeaderDiff(r.w.Header(), r.before, r.snapshot)
 	if !r.implied { // otherwise let Write set the status, so outer middleware can sniff the type
@@ -155,17 +191,17 @@ func (r *recorder) sendBuffered() error {
 	if r.flushedAt >= 0 {
 		// Reproduce the handler's flush, so that the server omits
 		// Content-Length and sniffs the type only from the preceding bytes.
-		if err := writeBody(r.w, body[:r.flushedAt]); err != nil {
+		if err := WriteBody(r.w, body[:r.flushedAt]); err != nil {
 			return err
 		}
 		http.NewResponseController(r.w).Flush() // harmless if unsupported
 		body = body[r.flushedAt:]
 	}
-	return writeBody(r.w, body)
+	return WriteBody(r.w, body)
 }
 
-// writeBody writes body unless it is empty, because some responses do not permit a body.
-func writeBody(w http.ResponseWriter, body []byte) error {
+// WriteBody writes body unless it is empty, because some responses do not permit a body.
+func WriteBody(w http.ResponseWriter, body []byte) error {
 	if len(body) == 0 {
 		return nil
 	}
@@ -174,31 +210,31 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 }
 
 // isTruncated reports whether the buffered body is shorter than its Content-Length.
-func (r *recorder) isTruncated() bool {
-	return bodyAllowed(r.status) && int64(r.body.Len()) < r.declaredLength
+func (r *writer) isTruncated() bool {
+	return BodyAllowed(r.status) && int64(r.body.Len()) < r.declaredLength
 }
 
 // isSilent reports whether the handler has neither written nor flushed a response.
-func (r *recorder) isSilent() bool { return !r.answered && r.flushedAt < 0 }
+func (r *writer) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 
-// abort discards the buffered response of a handler that panicked. It passes later writes to the
+// Abort discards the buffered response of a handler that panicked. It passes later writes to the
 // client, because a router that recovers from the panic writes its error to the recorder.
-func (r *recorder) abort() {
+func (r *Recorder) Abort() {
 	r.passThrough = true
 	if r.neverStream { // the transaction is rolled back
-		retractSuccess(r.w)
+		RetractSuccess(r.w)
 	}
 	discarded := r.answered && !r.sent
-	if discarded && isEchoOrGin(r.w) {
+	if discarded && IsEchoOrGin(r.w) {
 		// Echo and Gin saw the handler write, so they may add no error. Send 500, or the client
 		// gets 200.
 		r.w.WriteHeader(http.StatusInternalServerError)
 	}
 }
 
-// finish sends any unsent part of the response after the handler returns. If the handler has
+// Finish sends any unsent part of the response after the handler returns. If the handler has
 // neither written nor flushed, it sends no status, because a router may still write an error.
-func (r *recorder) finish() {
+func (r *Recorder) Finish() {
 	if r.isSilent() {
 		applyHeaderDiff(r.w.Header(), r.before, r.header)
 		r.passThrough = true
@@ -212,26 +248,26 @@ func (r *recorder) finish() {
 	applyHeaderDiff(r.w.Header(), r.snapshot, r.header)
 }
 
-// response returns the handler's response for storing, with the headers in allowed. complete is
-// false if the body exceeded the limit and was streamed, or is shorter than its Content-Length.
-func (r *recorder) response(allowed map[string]bool) (response Response, complete bool) {
+// Response returns the handler's response for storing, with the headers that filter selects. complete
+// is false if the body exceeded the limit and was streamed, or is shorter than its Content-Length.
+func (r *Recorder) Response(filter func(before, after http.Header) http.Header) (status int, header http.Header, body []byte, complete bool) {
 	r.setDefaultStatus()
-	response = Response{r.status, storedHeader(r.before, r.snapshot, allowed), r.body.Bytes()}
+	header = filter(r.before, r.snapshot)
 	if kind := r.sniffContentType(); kind != "" {
-		response.Header.Set("Content-Type", kind)
+		header.Set("Content-Type", kind)
 	}
 	if r.declaredLength >= 0 {
-		response.Header.Set("Content-Length", strconv.FormatInt(r.declaredLength, 10))
+		header.Set("Content-Length", strconv.FormatInt(r.declaredLength, 10))
 	}
 	if r.flushedAt >= 0 {
-		response.Header.Set("Transfer-Encoding", "chunked")
+		header.Set("Transfer-Encoding", "chunked")
 	}
-	return response, !r.sent && !r.isTruncated()
+	return r.status, header, r.body.Bytes(), !r.sent && !r.isTruncated()
 }
 
 // sniffContentType returns the type that net/http or compression middleware will
 // detect, or "" if none, so that replays have the same type.
-func (r *recorder) sniffContentType() string {
+func (r *writer) sniffContentType() string {
 	first := r.body.Bytes()
 	if r.flushedAt >= 0 {
 		first = first[:min(r.flushedAt, len(first))]
@@ -248,7 +284,7 @@ func (r *recorder) sniffContentType() string {
 
 // FlushError flushes a response that is being streamed. Otherwise it only records the offset of the
 // first flush, so that the response is later sent without a computed Content-Length, as if flushed.
-func (r *recorder) FlushError() error {
+func (r *writer) FlushError() error {
 	switch {
 	case r.sent, r.passThrough:
 		return http.NewResponseController(r.w).Flush()
@@ -259,14 +295,19 @@ func (r *recorder) FlushError() error {
 }
 
 // Flush flushes a response that is being streamed. A buffered one is still withheld.
-func (r *recorder) Flush() { r.FlushError() }
+func (r *writer) Flush() { r.FlushError() }
 
 // SetReadDeadline sets the underlying writer's read deadline for http.ResponseController.
-func (r *recorder) SetReadDeadline(t time.Time) error {
+func (r *writer) SetReadDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetReadDeadline(t)
 }
 
 // SetWriteDeadline sets the underlying writer's write deadline for http.ResponseController.
-func (r *recorder) SetWriteDeadline(t time.Time) error {
+func (r *writer) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetWriteDeadline(t)
+}
+
+// BodyAllowed reports whether a response with status may have a body (RFC 9110, section 6.4.1).
+func BodyAllowed(status int) bool {
+	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
 }

@@ -1,4 +1,4 @@
-package httpguard
+package submit
 
 import (
 	"crypto/sha256"
@@ -8,14 +8,15 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
 )
 
-// submitKey returns the lock key for a request, built from the user, method, URL and a digest of
-// intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
-// and method are escaped and the digest has a fixed length. aliases is SubmitConfig.PathAliases.
-func submitKey(user string, r *http.Request, aliases bool, intent []byte) string {
-	target := keylessPath(r, aliases)
-	if query := sortedQuery(r.URL.RawQuery); query != "" {
+// Key returns the lock key for a request, built from the user, path, r's method and query, and a digest
+// of intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
+// and method are escaped and the digest has a fixed length.
+func Key(user string, r *http.Request, path string, intent []byte) string {
+	target := path
+	if query := normalize.Query(r.URL.RawQuery); query != "" {
 		target += "?" + query
 	}
 	sum := sha256.Sum256(intent)
@@ -23,15 +24,15 @@ func submitKey(user string, r *http.Request, aliases bool, intent []byte) string
 		escapeKeyPart(target, "{}") + ":" + hex.EncodeToString(sum[:8])
 }
 
-// defaultIntent is the default SubmitConfig.Intent. It returns the whole body, normalized as by
-// [Fingerprint]. An empty body is treated as an empty JSON object.
-func defaultIntent(r *http.Request, body []byte) []byte {
+// DefaultIntent is the default SubmitConfig.Intent. It returns the whole body, normalized as by
+// httpguard.Fingerprint. An empty body is treated as an empty JSON object.
+func DefaultIntent(r *http.Request, body []byte) []byte {
 	if len(body) == 0 {
 		return []byte("{}")
 	}
-	// On error, c.text is the raw body. Rejecting it is left to the handler.
-	c, _ := normalizer{new(fingerprint.Scheme), maxLevels}.normalize(r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), body)
-	return c.text
+	// On error, c.Text is the raw body. Rejecting it is left to the handler.
+	c, _ := normalize.FormatOf(new(fingerprint.Scheme), r).Body(body, false)
+	return c.Text
 }
 
 // maxEscapedPart is the maximum length of an escaped key part. Three parts and a

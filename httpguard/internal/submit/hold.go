@@ -1,4 +1,4 @@
-package httpguard
+package submit
 
 import (
 	"context"
@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// holdLease holds lease for as long as duplicates must be rejected. Call done when the handler finishes.
-func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
+// HoldLease holds lease for as long as duplicates must be rejected. Call done when the handler finishes.
+func (g *Gate) HoldLease(ctx context.Context, lease Lease) (done func()) {
 	// Releasing in the background is safe at shutdown: the locker's Close waits for every lease.
 	release := func() { lease.Release(ctx) }
-	windowEnd := time.Now().Add(s.TTL)
+	windowEnd := time.Now().Add(g.TTL)
 	done = func() {
-		if left := time.Until(windowEnd); s.Window && left > 0 {
+		if left := time.Until(windowEnd); g.Window && left > 0 {
 			time.AfterFunc(left, release)
 		} else if _, local := lease.(*localLease); local {
 			release()
@@ -21,12 +21,12 @@ func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
 		}
 	}
 	switch {
-	case s.hold > 0:
-		return renewUpTo(s.hold, lease, done)
-	case s.Window:
-		time.AfterFunc(s.TTL, release) // even if the handler is still running
+	case g.Hold > 0:
+		return renewUpTo(g.Hold, lease, done)
+	case g.Window:
+		time.AfterFunc(g.TTL, release) // even if the handler is still running
 		return func() {}
-	case s.Renew:
+	case g.Renew:
 		lease.KeepAlive()
 	}
 	return done

@@ -1,4 +1,4 @@
-package httpguard
+package normalize
 
 import (
 	"errors"

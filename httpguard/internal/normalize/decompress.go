@@ -1,4 +1,4 @@
-package httpguard
+package normalize
 
 import (
 	"bytes"
@@ -86,4 +86,11 @@ func newDecompressor(coding string, in *bytes.Reader) (out io.Reader, status dec
 		return nil, notCompressed
 	}
 	return out, decompressed
+}
+
+// Decompressor returns a reader that decodes body. It reports false unless body is in coding, which
+// must be gzip or deflate.
+func Decompressor(coding string, body []byte) (io.Reader, bool) {
+	out, status := newDecompressor(coding, bytes.NewReader(body))
+	return out, status == decompressed
 }

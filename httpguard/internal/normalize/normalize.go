@@ -1,37 +1,40 @@
-package httpguard
+// Package normalize rewrites request bodies so that equivalent ones have the same bytes. Stored
+// fingerprints cover its output, which therefore must not change.
+package normalize
 
 import (
 	"cmp"
 	"errors"
 	"mime"
+	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// content is a normalized request body. It does not depend on the order of JSON
+// A Content is a normalized request body. It does not depend on the order of JSON
 // members or form fields, the multipart boundary, or the compression level.
-type content struct {
-	kind string // media type; empty if missing or malformed
-	text []byte // the bytes that fingerprints cover: normalized if possible, else raw
+type Content struct {
+	Kind string // media type; empty if missing or malformed
+	Text []byte // the bytes that fingerprints cover: normalized if possible, else raw
 
-	// representation says what text holds: "parts" for normalized multipart parts, "bytes" for
+	// Representation says what Text holds: "parts" for normalized multipart parts, "bytes" for
 	// decompressed JSON that failed strict parsing, and otherwise "". Fingerprints cover it, so
 	// that different representations cannot collide.
-	representation string
+	Representation string
 
-	// hasLegacy reports that a stored record of this body may have a different, legacy fingerprint,
+	// HasLegacy reports that a stored record of this body may have a different, legacy fingerprint,
 	// which older versions computed from the raw body.
-	hasLegacy bool
+	HasLegacy bool
 
-	// opaque reports whether the body could not be normalized. If so, another
+	// Opaque reports whether the body could not be normalized. If so, another
 	// body may be equivalent even though its bytes differ.
-	opaque bool
+	Opaque bool
 
-	// truncatable reports that the body exceeds the decompression limit, and that older versions may have
+	// Truncatable reports that the body exceeds the decompression limit, and that older versions may have
 	// fingerprinted a prefix of the output. That fingerprint must be computed too; see normalization.truncate.
-	truncatable bool
+	Truncatable bool
 }
 
 // A normalizer rewrites request bodies so that equivalent ones have the same bytes.
@@ -54,22 +57,38 @@ type normalization struct {
 // because stores already hold records of requests nested that deeply.
 const minJSONDepth = 64
 
-// normalize returns the form of body that fingerprints cover, given its Content-Type and
-// Content-Encoding. It returns a [*fingerprint.InputError] for JSON that fails strict parsing.
-func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
-	return (&normalization{normalizer: n}).run(contentType, encoding, body)
+// A Format holds the settings and request headers that determine how a body is normalized.
+type Format struct {
+	Scheme                *fingerprint.Scheme // normalizes JSON and Unicode text
+	ContentType, Encoding string              // the Content-Type and Content-Encoding headers
 }
 
-// run normalizes a whole request body. For a large one, it may wait for a share of the memory limit
-// normalizeBudget, which it releases before returning.
-func (n *normalization) run(contentType, encoding string, body []byte) (content, error) {
+// FormatOf returns the format of r's body.
+func FormatOf(s *fingerprint.Scheme, r *http.Request) Format {
+	return Format{s, r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")}
+}
+
+// Body returns the form of body that fingerprints cover, or a [*fingerprint.InputError] for JSON that
+// fails strict parsing. For a large body, it may wait for a share of the memory limit. If truncate is
+// set, it returns the form that older versions used; see Content.Truncatable.
+func (f Format) Body(body []byte, truncate bool) (Content, error) {
+	n := normalization{normalizer: normalizer{f.Scheme, maxLevels}, truncate: truncate}
 	n.memory.bodySize = int64(len(body))
 	defer n.memory.release()
-	return n.normalizeContent(contentType, encoding, body)
+	return n.normalizeContent(f.ContentType, f.Encoding, body)
+}
+
+// Legacy returns what older versions fingerprinted: the raw body and its media type.
+func (f Format) Legacy(body []byte) Content {
+	c := Content{Kind: mediaType(f.ContentType), Text: body}
+	if isJSON(c.Kind) {
+		c.Kind += " " + f.Encoding
+	}
+	return c
 }
 
 // normalizeContent normalizes a request body, a decompressed body or one multipart part.
-func (n *normalization) normalizeContent(contentType, encoding string, body []byte) (content, error) {
+func (n *normalization) normalizeContent(contentType, encoding string, body []byte) (Content, error) {
 	kind, parameters, err := parseMediaType(contentType)
 	// badParams is true for a type such as "application/json; utf-8". Legacy
 	// fingerprints treat such a request as having no media type.
@@ -77,7 +96,7 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 	if err != nil && !badParams {
 		kind = ""
 	}
-	c := content{kind: kind, text: body, hasLegacy: badParams}
+	c := Content{Kind: kind, Text: body, HasLegacy: badParams}
 	if len(body) == 0 {
 		return c, nil
 	}
@@ -92,10 +111,10 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 		canonical, err := n.scheme.Canonical(nil, body, limits)
 		switch {
 		case err == nil:
-			c.text = canonical
+			c.Text = canonical
 			return c, nil
 		case badParams && encoding == "":
-			return content{text: body, opaque: true}, nil // the handler may still accept it
+			return Content{Text: body, Opaque: true}, nil // the handler may still accept it
 		case encoding == "":
 			return c, err
 		}
@@ -106,47 +125,47 @@ func (n *normalization) normalizeContent(contentType, encoding string, body []by
 			return n.normalizeDecompressed(contentType, plain), nil
 		}
 		if isJSON(kind) {
-			c.kind += " " + encoding
+			c.Kind += " " + encoding
 		}
 		if isJSON(kind) || status != notCompressed {
-			c.opaque = true
-			c.truncatable = status == truncatable
+			c.Opaque = true
+			c.Truncatable = status == truncatable
 			return c, nil
 		}
 	}
 	switch {
 	case kind == formType:
 		n.memory.reserve(int64(len(body)))
-		c.text, c.opaque = n.normalizeForm(body)
-		c.hasLegacy = badParams || string(c.text) != string(body)
+		c.Text, c.Opaque = n.normalizeForm(body)
+		c.HasLegacy = badParams || string(c.Text) != string(body)
 	case strings.HasPrefix(kind, "multipart/"):
 		n.memory.reserve(int64(len(body)))
 		parts, opaque, ok := n.normalizeMultipart(parameters["boundary"], body)
 		if !ok {
-			c.opaque = true
+			c.Opaque = true
 			return c, nil
 		}
-		c.text = parts
-		c.representation = "parts"
-		c.hasLegacy = true
-		c.opaque = opaque
+		c.Text = parts
+		c.Representation = "parts"
+		c.HasLegacy = true
+		c.Opaque = opaque
 	default:
 		malformedType := kind == "" && contentType != ""
 		mayBeStructured := strings.HasPrefix(kind, "application/") && kind != "application/octet-stream"
-		c.opaque = malformedType || mayBeStructured
+		c.Opaque = malformedType || mayBeStructured
 	}
 	return c, nil
 }
 
 // normalizeDecompressed normalizes a body that has been decompressed. JSON that fails strict parsing
 // is no error here: it is compared byte for byte, and the handler decides whether to reject it.
-func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
+func (n *normalization) normalizeDecompressed(contentType string, plain []byte) Content {
 	c, err := n.normalizeContent(contentType, "", plain)
 	if err != nil {
-		c.representation = "bytes"
-		c.opaque = true
+		c.Representation = "bytes"
+		c.Opaque = true
 	}
-	c.hasLegacy = true
+	c.HasLegacy = true
 	return c
 }
 
@@ -164,9 +183,9 @@ func isJSON(media string) bool {
 	return media == "application/json" || strings.HasSuffix(media, "+json")
 }
 
-// sortedQuery returns the query with its parameters sorted by name. Those with the same name keep
+// Query returns the query with its parameters sorted by name. Those with the same name keep
 // their order, because a=1&a=2 may not mean the same as a=2&a=1.
-func sortedQuery(raw string) string {
+func Query(raw string) string {
 	if raw == "" {
 		return ""
 	}
