@@ -2,6 +2,7 @@ package httpguard
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
@@ -29,5 +30,15 @@ func bodyProblem(r *http.Request, err error) problem {
 	return problem{
 		status: http.StatusBadRequest, name: "body-unreadable", title: "The request body could not be read",
 		detail: "The request body was truncated or malformed, so the request was not processed. Retry the request.",
+	}
+}
+
+// bodyTooLargeProblem returns the 413 for a body that exceeds limit. It closes an HTTP/1 connection, where
+// the unread body blocks later requests, but not a multiplexed one, where other requests can continue.
+func bodyTooLargeProblem(r *http.Request, limit int64) problem {
+	return problem{
+		status: http.StatusRequestEntityTooLarge, name: "body-too-large", title: "The request body is too large",
+		detail:    fmt.Sprintf("The request body exceeds the limit of %d bytes, so the request was not processed. Reduce its size before retrying.", limit),
+		closeConn: r.ProtoMajor < 2,
 	}
 }

@@ -11,40 +11,40 @@ import (
 )
 
 // problemForError returns the problem for a request that was neither executed nor replayed.
-func (i *idempotent) problemForError(r *http.Request, c guardCall, result idempotency.Result, err error) problem {
+func (x *exchange) problemForError(result idempotency.Result, err error) problem {
 	var running *idempotency.InProgressError
 	var undecided *idempotency.UnknownError
 	switch {
 	case errors.As(err, &running):
-		p := i.inProgressProblem(c, i.statusURL(r, c), running.RetryAfter)
-		waitCutShort := i.Wait > 0 && r.Context().Err() != nil
+		p := x.inProgressProblem(x.statusURL(), running.RetryAfter)
+		waitCutShort := x.Wait > 0 && x.r.Context().Err() != nil
 		if waitCutShort && p.status == http.StatusAccepted {
 			p.status = http.StatusServiceUnavailable // a shutdown must not look like success
 		}
 		return p
 	case errors.As(err, &undecided):
-		return i.outcomeUnknownProblem(c, i.statusURL(r, c), undecided.RetryAfter)
-	case c.opaque && errors.Is(err, idempotency.ErrMismatch):
-		return i.notComparableProblem()
+		return x.outcomeUnknownProblem(x.statusURL(), undecided.RetryAfter)
+	case x.opaque && errors.Is(err, idempotency.ErrMismatch):
+		return x.notComparableProblem()
 	case errors.Is(err, idempotency.ErrMismatch):
-		return i.mismatchProblem()
+		return x.mismatchProblem()
 	case errors.Is(err, idempotency.ErrNotReplayable):
 		tombstone, _ := decodeResponse(result) // on error, omit Location
 		return replayUnavailableProblem(tombstone.Header.Get("Location"))
 	case errors.Is(err, idempotency.ErrInvalid):
 		return misconfiguredProblem()
 	case errors.Is(err, txscope.ErrNotReplicated):
-		return c.notStoredProblem()
+		return x.notStoredProblem()
 	}
-	return c.storeUnavailableProblem() // also reached if the client disconnected
+	return x.storeUnavailableProblem() // also reached if the client disconnected
 }
 
-// statusURL returns the URL at which the client can check on c, or "" if there is none or no key.
-func (i *idempotent) statusURL(r *http.Request, c guardCall) string {
-	if c.keyless {
+// statusURL returns the URL at which the client can check on the request, or "" if there is none or no key.
+func (x *exchange) statusURL() string {
+	if x.keyless {
 		return ""
 	}
-	return i.StatusURL(r, c.Key)
+	return x.StatusURL(x.r, x.request.Key)
 }
 
 // selectStatus returns the HTTP status code of the convention that IdempotentConfig.Statuses selects:
@@ -58,22 +58,22 @@ func (i *idempotent) selectStatus(draft, accepted int) int {
 
 // pendingStatus returns the status for a request whose outcome is not known yet. Without a key, a
 // client has nothing to poll, and would take 202 for success.
-func (i *idempotent) pendingStatus(c guardCall) int {
-	if c.keyless {
+func (x *exchange) pendingStatus() int {
+	if x.keyless {
 		return http.StatusConflict
 	}
-	return i.selectStatus(http.StatusConflict, http.StatusAccepted)
+	return x.selectStatus(http.StatusConflict, http.StatusAccepted)
 }
 
 // inProgressProblem returns the problem for a duplicate of a running request. location is the
 // status URL, if any, and after is the delay to suggest before a retry.
-func (i *idempotent) inProgressProblem(c guardCall, location string, after time.Duration) problem {
+func (x *exchange) inProgressProblem(location string, after time.Duration) problem {
 	p := problem{
-		status: i.pendingStatus(c), name: "in-progress", title: "The request is in progress",
+		status: x.pendingStatus(), name: "in-progress", title: "The request is in progress",
 		detail:     "The original request is still being processed. Retry later with the same key to get its result.",
 		retryAfter: max(after, time.Second), location: location,
 	}
-	if c.keyless {
+	if x.keyless {
 		p.detail = "An identical request is still being processed, so this one was not. " + checkFirst
 		p.retryAfter = time.Second // after KeylessWindow, a retry would run as a new request
 	}
@@ -84,18 +84,18 @@ func (i *idempotent) inProgressProblem(c guardCall, location string, after time.
 const checkFirst = "Check the result of the first request before you submit it again."
 
 // outcomeUnknownProblem returns the problem for an operation that may or may not have taken effect.
-func (i *idempotent) outcomeUnknownProblem(c guardCall, location string, after time.Duration) problem {
+func (x *exchange) outcomeUnknownProblem(location string, after time.Duration) problem {
 	p := problem{
-		status: i.pendingStatus(c), name: "outcome-unknown", title: "The outcome is not known yet",
+		status: x.pendingStatus(), name: "outcome-unknown", title: "The outcome is not known yet",
 		detail: "An earlier attempt may or may not have succeeded. Retry later with the same key. " +
 			"Do not use a new key, because the operation could be executed twice.",
 		retryAfter: max(after, time.Second), location: location,
 	}
 	switch {
-	case c.keyless:
+	case x.keyless:
 		p.detail = "This request or an identical one was interrupted, and may have been processed. Check its result before you submit it again."
 		p.retryAfter = 0
-	case !i.reconciles:
+	case !x.reconciles:
 		p.detail += " An operator of the service may have to resolve the request before a retry can succeed."
 	}
 	return p
@@ -151,12 +151,12 @@ func notCanonicalProblem(err error) problem {
 }
 
 // storeUnavailableProblem returns the 503 for a request that was not processed and may be retried.
-func (c guardCall) storeUnavailableProblem() problem {
+func (x *exchange) storeUnavailableProblem() problem {
 	p := problem{
 		status: http.StatusServiceUnavailable, name: "store-unavailable", title: "The idempotency store is unavailable",
 		detail: "This attempt was not processed. Retry later with the same key.", retryAfter: time.Second,
 	}
-	if c.keyless {
+	if x.keyless {
 		p.detail = "The request was not processed. Retry later."
 	}
 	return p
@@ -164,10 +164,10 @@ func (c guardCall) storeUnavailableProblem() problem {
 
 // notStoredProblem returns the 503 for a request that may have run, but whose result may not be
 // stored. Without a key it advises against a retry, which could execute as a new request.
-func (c guardCall) notStoredProblem() problem {
-	p := c.storeUnavailableProblem()
+func (x *exchange) notStoredProblem() problem {
+	p := x.storeUnavailableProblem()
 	p.detail = "The request may have been processed, but its result could not be stored. Retry later with the same key."
-	if c.keyless {
+	if x.keyless {
 		p.detail = "The request may have been processed. It had no idempotency key, so sending it again could execute the operation twice."
 		p.retryAfter = 0
 	}
@@ -176,11 +176,11 @@ func (c guardCall) notStoredProblem() problem {
 
 // commitRefusedProblem returns the 503 for a commit that the database rejected. It omits the
 // database's reason, which can contain other users' data.
-func (c guardCall) commitRefusedProblem() problem {
-	p := c.notStoredProblem()
+func (x *exchange) commitRefusedProblem() problem {
+	p := x.notStoredProblem()
 	p.title = "The request could not be saved"
 	advice := "Retry later with the same key."
-	if c.keyless {
+	if x.keyless {
 		advice = "You can submit the request again."
 	}
 	p.detail = "The database refused the commit, so nothing was saved. " + advice
@@ -188,19 +188,19 @@ func (c guardCall) commitRefusedProblem() problem {
 }
 
 // lockEndedProblem returns the 503 for a transaction rolled back because a lock from pgstore.Hold had ended.
-func (c guardCall) lockEndedProblem() problem {
-	p := c.storeUnavailableProblem()
+func (x *exchange) lockEndedProblem() problem {
+	p := x.storeUnavailableProblem()
 	p.detail = "A lock was lost or released before the commit. " + p.detail
 	return p
 }
 
 // notCurrentProblem returns the 503 that is sent instead of a replay if IdempotentConfig.Current,
 // the user's function that brings a stored response up to date, returns an error.
-func (c guardCall) notCurrentProblem() problem {
-	if c.keyless {
-		return c.notStoredProblem()
+func (x *exchange) notCurrentProblem() problem {
+	if x.keyless {
+		return x.notStoredProblem()
 	}
-	return c.storeUnavailableProblem()
+	return x.storeUnavailableProblem()
 }
 
 // rolledBackProblem returns the 500 for a handler whose transaction was rolled back. cause says what it did wrong.

@@ -10,47 +10,49 @@ import (
 	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
-// runWithLease serves a request for a guard without transactions. It runs next under a lease on c's key, and stores
-// the response if its Effect is Final. If the guard does not run next, it replays a response or sends a problem.
-func (i *idempotent) runWithLease(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
-	c.RunDegraded = i.RunDegraded
-	rec := recorder.New(w, i.MaxResponse)
-	result, info, err := i.guard.DoWith(r.Context(), c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		if ex.Degraded {
-			rec.Writer().Header().Set(degradedHeader, "true")
-		}
-		run := runHandler(ctx, ex, rec, r, next)
-		switch {
-		case rec.State().Status == 0 && ctx.Err() != nil:
-			// The implicit 200 of net/http would wrongly report success.
-			i.outcomeUnknownProblem(c, "", 0).write(rec.Writer(), r, i.DocsURL)
-			rec.DiscardWrites()
-			return idempotency.Result{}, failureOf(ctx, run.effect, statusError(rec.State().Status))
-		case rec.State().Silent && recorder.IsEchoOrGin(w):
-			return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
-		}
-		rec.FinalStatus()
-		effect := i.decideEffect(c, run, rec.State().Status)
-		if effect != Final {
-			return idempotency.Result{}, failureOf(ctx, effect, statusError(rec.State().Status))
-		}
-		if rec.State().Status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
-			return i.encodeResponse(rec), guardcall.ErrReject
-		}
-		return i.encodeResponse(rec), nil
-	})
-	notStored := err == nil && info.StoreErr != nil
-	switch {
-	case !info.Ran:
-		i.answerWithoutRunning(w, r, c, result, err)
-	case notStored && i.StrictPersist && !rec.State().Sent:
-		c.notStoredProblem().write(w, r, i.DocsURL)
-	default:
-		rec.Finish()
-	}
+// leasePolicy is the policy of a guard with a store. It stores the response if its Effect is Final.
+type leasePolicy struct{}
+
+func (leasePolicy) refusesProtocol(http.Header) bool { return false }
+func (leasePolicy) runsUnrecorded() bool             { return false }
+
+func (leasePolicy) prepare(x *exchange) (context.Context, func()) {
+	x.rec = recorder.New(x.w, x.MaxResponse)
+	return x.r.Context(), func() {}
 }
 
-// failureOf wraps err, the reason why no response is stored, for Guard.Do. If effect is NoEffect,
+func (leasePolicy) judge(ctx context.Context, x *exchange, run *Run) (idempotency.Result, error) {
+	state := x.rec.State()
+	switch {
+	case state.Status == 0 && ctx.Err() != nil:
+		// The implicit 200 of net/http would wrongly report success.
+		p := x.outcomeUnknownProblem("", 0)
+		p.write(x.rec.Writer(), x.r, x.DocsURL)
+		x.rec.DiscardWrites()
+		return idempotency.Result{}, failureOf(ctx, run.effect, statusError(p.status))
+	case state.Silent && recorder.IsEchoOrGin(x.w):
+		return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
+	}
+	status := x.rec.FinalStatus()
+	if effect := x.decideEffect(run, status); effect != Final {
+		return idempotency.Result{}, failureOf(ctx, effect, statusError(status))
+	}
+	if status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
+		return x.encodeResponse(), guardcall.ErrReject
+	}
+	return x.encodeResponse(), nil
+}
+
+func (leasePolicy) answer(x *exchange, info idempotency.Info, err error) {
+	notStored := err == nil && info.StoreErr != nil
+	if notStored && x.StrictPersist && !x.rec.State().Sent {
+		x.fail(x.notStoredProblem())
+		return
+	}
+	x.rec.Finish()
+}
+
+// failureOf wraps err, the reason why no response is stored, for the guard. If effect is NoEffect,
 // the result makes the guard free the key. Otherwise the guard records the outcome as unknown.
 func failureOf(ctx context.Context, effect Effect, err error) error {
 	if effect == NoEffect {

@@ -92,13 +92,3 @@ func principalMissingProblem() problem {
 		detail: "The request has no authenticated user. Authenticate and retry.",
 	}
 }
-
-// bodyTooLargeProblem returns the 413 for a body that exceeds limit. It closes an HTTP/1 connection, where
-// the unread body blocks later requests, but not a multiplexed one, where other requests can continue.
-func bodyTooLargeProblem(r *http.Request, limit int64) problem {
-	return problem{
-		status: http.StatusRequestEntityTooLarge, name: "body-too-large", title: "The request body is too large",
-		detail:    fmt.Sprintf("The request body exceeds the limit of %d bytes, so the request was not processed. Reduce its size before retrying.", limit),
-		closeConn: r.ProtoMajor < 2,
-	}
-}

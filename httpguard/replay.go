@@ -8,22 +8,22 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
-	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 // encodeResponse returns the recorded response in its stored form. If the response is too large,
 // truncated or gRPC, the result is a tombstone, which keeps only the status and the Location header.
-func (i *idempotent) encodeResponse(rec *recorder.Recorder) idempotency.Result {
-	status, header, body, complete := rec.Response(func(before, after http.Header) http.Header { return storedHeader(before, after, i.allowed) })
+func (x *exchange) encodeResponse() idempotency.Result {
+	filter := func(before, after http.Header) http.Header { return storedHeader(before, after, x.allowed) }
+	status, header, body, complete := x.rec.Response(filter)
 	response := Response{status, header, body}
-	if i.Redact != nil {
+	if x.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
-		i.Redact(&response)
+		x.Redact(&response)
 	}
 	result := response.Result()
-	fits := complete && int64(len(result.Response)) <= i.MaxResponse
-	if fits && !isGRPC(rec.State().Header) {
+	fits := complete && int64(len(result.Response)) <= x.MaxResponse
+	if fits && !isGRPC(x.rec.State().Header) {
 		return result
 	}
 	tombstone := Response{Status: response.Status, Header: http.Header{}}
@@ -35,37 +35,37 @@ func (i *idempotent) encodeResponse(rec *recorder.Recorder) idempotency.Result {
 	return result
 }
 
-// replay writes the stored response to w.
-func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, c guardCall, result idempotency.Result) {
+// replay writes the stored response to the client.
+func (x *exchange) replay(result idempotency.Result) {
 	response, err := decodeResponse(result)
 	if err != nil {
-		replayUnavailableProblem("").write(w, r, i.DocsURL)
+		x.fail(replayUnavailableProblem(""))
 		return
 	}
-	if i.Current != nil {
-		if response, err = i.Current(r, response); err != nil {
-			c.notCurrentProblem().write(w, r, i.DocsURL)
+	if x.Current != nil {
+		if response, err = x.Current(x.r, response); err != nil {
+			x.fail(x.notCurrentProblem())
 			return
 		}
 	}
 	// Filter the headers again: responses stored by a Reconciler or by the
 	// handler's own transaction have not been filtered.
 	length, flushed := response.Header["Content-Length"], response.Header["Transfer-Encoding"] != nil
-	response.Header = storedHeader(nil, response.Header, i.allowed)
+	response.Header = storedHeader(nil, response.Header, x.allowed)
 	if length != nil {
 		response.Header["Content-Length"] = length
 	}
 	coding := response.Header.Get("Content-Encoding")
-	if !decompressIfRefused(&response, r, i.MaxResponse) {
+	if !decompressIfRefused(&response, x.r, x.MaxResponse) {
 		p := replayUnavailableProblem(response.Header.Get("Location"))
 		p.detail = "The request was already processed. To get its response, repeat it with Accept-Encoding: " + coding
-		p.write(w, r, i.DocsURL)
+		x.fail(p)
 		return
 	}
-	w.Header().Set(i.ReplayHeader, "true")
-	response.Send(w) // ignore the error: the client may have disconnected
-	if flushed {     // omit Content-Length, as the original response did
-		http.NewResponseController(w).Flush()
+	x.w.Header().Set(x.ReplayHeader, "true")
+	response.Send(x.w) // ignore the error: the client may have disconnected
+	if flushed {       // omit Content-Length, as the original response did
+		http.NewResponseController(x.w).Flush()
 	}
 }
 

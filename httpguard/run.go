@@ -4,8 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/quorumlock/quorumlock/httpguard/internal/recorder"
-	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -77,28 +75,13 @@ func RunOf(ctx context.Context) *Run {
 // Programs have copies of the Gin adapter, so its value must not change.
 const runKey = "quorumlock.run"
 
-// runHandler calls next, which writes to rec, with a Run for ex, and returns that Run. A panic discards the buffer.
-func runHandler(ctx context.Context, ex *idempotency.Execution, rec *recorder.Recorder, r *http.Request, next http.Handler) *Run {
-	returned := false
-	defer func() {
-		if !returned {
-			rec.Abort()
-		}
-	}()
-	run := &Run{Execution: ex}
-	//lint:ignore SA1029 see runKey
-	reqbody.ServeCopy(next, rec.Writer(), r.WithContext(context.WithValue(ctx, runKey, run)))
-	returned = true
-	return run
-}
-
 // decideEffect returns the Effect of a handler's response: the one passed to Run.Means, or else Decide's for status.
-func (i *idempotent) decideEffect(c guardCall, run *Run, status int) Effect {
+func (x *exchange) decideEffect(run *Run, status int) Effect {
 	if run.effect != 0 {
 		return run.effect
 	}
-	effect := i.Decide(status)
-	if c.keyless && effect == Final && isRejection(status) {
+	effect := x.Decide(status)
+	if x.keyless && effect == Final && isRejection(status) {
 		return NoEffect // do not replay it: the user cannot choose a new key to try again
 	}
 	return effect

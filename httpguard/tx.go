@@ -13,90 +13,70 @@ import (
 	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
-// runInTx runs next in a transaction that also stores its response, and answers once that has
-// ended. If the guard does not run next, runInTx replays the stored response or sends a problem.
-func (i *idempotent) runInTx(w http.ResponseWriter, r *http.Request, c guardCall, next http.Handler) {
-	rec := recorder.NewTx(w, i.MaxResponse)
-	ctx, removeKept := reqbody.KeepUploads(r.Context())
-	defer removeKept()
-	result, info, err := i.guard.DoWith(ctx, c.Request, c.Options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		ending := i.chooseEnding(w, c, runHandler(ctx, ex, rec, r, next), rec)
-		if ending != nil && ending != guardcall.ErrReject {
-			return idempotency.Result{}, ending
-		}
-		result := i.encodeResponse(rec)
-		if result.Tombstone {
-			return idempotency.Result{}, tooLargeMistake(i.MaxResponse)
-		}
-		return result, ending
-	})
-	if !info.Ran {
-		i.answerWithoutRunning(w, r, c, result, err)
-		return
-	}
-	i.answerAfterTx(w, r, c, rec, err)
-}
+// txPolicy is the policy of a transactional guard. It sends nothing until the transaction has ended.
+type txPolicy struct{}
+
+func (txPolicy) refusesProtocol(h http.Header) bool { return failsWithStatusOK(h) }
+func (txPolicy) runsUnrecorded() bool               { return true }
 
 // maxUnstored limits a response that no record stores, because it waits for the commit in memory.
 const maxUnstored = 64 << 20
 
-// runUnrecorded runs next in a transaction for a keyless request, without checking for duplicates.
-func (i *idempotent) runUnrecorded(w http.ResponseWriter, r *http.Request, principal string, next http.Handler) {
-	c := guardCall{Options: guardcall.Options{NoRecord: true, SharedDeadline: true}, keyless: true}
-	_, r, ok := bufferOrReject(w, r, i.MaxBody, i.DocsURL) // a slow client must not hold a connection
-	if !ok {
-		return
+func (txPolicy) prepare(x *exchange) (context.Context, func()) {
+	limit := x.MaxResponse
+	if x.options.NoRecord {
+		limit = max(limit, maxUnstored)
 	}
-	defer reqbody.RemoveUploads(r, r.MultipartForm)
-	rec := recorder.NewTx(w, max(i.MaxResponse, maxUnstored))
-	ctx, removeKept := reqbody.KeepUploads(r.Context())
-	defer removeKept()
-	buffered := r.Body.(*reqbody.Body)
-	c.Key = i.scopeKey(r, principal, "")
-	reqbody.RewindUnlessReplaced(r, buffered)
-	_, info, err := i.guard.DoWith(ctx, c.Request, c.Options,
-		func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-			return idempotency.Result{}, i.chooseEnding(w, c, runHandler(ctx, ex, rec, r, next), rec)
-		})
-	if !info.Ran {
-		i.problemForError(r, c, idempotency.Result{}, err).write(w, r, i.DocsURL)
-		return
+	x.rec = recorder.NewTx(x.w, limit)
+	return reqbody.KeepUploads(x.r.Context())
+}
+
+func (txPolicy) judge(_ context.Context, x *exchange, run *Run) (idempotency.Result, error) {
+	ending := chooseEnding(x, run)
+	rollback := ending != nil && ending != guardcall.ErrReject
+	if rollback || x.options.NoRecord {
+		return idempotency.Result{}, ending
 	}
-	i.answerAfterTx(w, r, c, rec, err)
+	result := x.encodeResponse()
+	if result.Tombstone {
+		return idempotency.Result{}, tooLargeMistake(x.rec.Limit())
+	}
+	return result, ending
 }
 
 // chooseEnding tells the guard how to end the transaction of a handler that has returned. It returns
 // nil to commit, guardcall.ErrReject to commit only the record, or the reason to roll back.
-func (i *idempotent) chooseEnding(w http.ResponseWriter, c guardCall, run *Run, rec *recorder.Recorder) error {
+func chooseEnding(x *exchange, run *Run) error {
+	state := x.rec.State()
 	switch {
-	case rec.State().Status == 0 && recorder.IsEchoOrGin(w):
+	case state.Status == 0 && recorder.IsEchoOrGin(x.w):
 		return errRouterSilence
-	case rec.State().Status == 0: // a router may be about to send an error
+	case state.Status == 0: // a router may be about to send an error
 		return mistake("wrote no response")
-	case failsWithStatusOK(rec.State().Header):
+	case failsWithStatusOK(state.Header):
 		return mistake("answered in a protocol that reports failures with status 200")
-	case rec.State().Overflowed:
-		return tooLargeMistake(rec.Limit())
-	case rec.State().Truncated:
+	case state.Overflowed:
+		return tooLargeMistake(x.rec.Limit())
+	case state.Truncated:
 		return mistake("wrote a response shorter than its Content-Length")
 	case run.effect == Final:
 		return nil
 	}
-	effect := i.decideEffect(c, run, rec.State().Status)
-	success := rec.State().Status < http.StatusBadRequest
+	effect := x.decideEffect(run, state.Status)
+	success := state.Status < http.StatusBadRequest
 	switch {
-	case success && rec.State().FailedLate:
-		return mistake(fmt.Sprintf("reported status 500 after status %d, as after a recovered panic", rec.State().Status))
+	case success && state.FailedLate:
+		return mistake(fmt.Sprintf("reported status 500 after status %d, as after a recovered panic", state.Status))
 	case success && effect == Final:
 		return nil
 	case success:
-		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", rec.State().Status))
-	case effect == Final && !c.keyless:
+		return mistake(fmt.Sprintf("reported success with status %d, but Run.Means or Decide asked for a rollback", state.Status))
+	case effect == Final && !x.keyless:
 		return guardcall.ErrReject
 	case effect == NoEffect:
-		return idempotency.NoEffect(statusError(rec.State().Status))
+		return idempotency.NoEffect(statusError(state.Status))
 	}
-	return statusError(rec.State().Status)
+	return statusError(state.Status)
 }
 
 // A mistake is an error by a handler that keeps the guard from committing and from sending the
@@ -106,43 +86,43 @@ type mistake string
 // Error says what the handler did wrong, such as writing no response, that kept its transaction from committing.
 func (m mistake) Error() string { return "httpguard: the handler " + string(m) }
 
+// errRouterSilence reports that a handler behind Echo or Gin wrote no response. It is stored as the
+// reason for an unknown outcome, so it must be short.
+const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")
+
 // tooLargeMistake returns the error that rolls back a handler whose response exceeds MaxResponse.
 func tooLargeMistake(limit int64) mistake {
 	return mistake(fmt.Sprintf("wrote a response larger than MaxResponse (%d bytes)", limit))
 }
 
-// answerAfterTx responds once the transaction has ended with err. It sends the handler's response
+// answer responds once the transaction has ended with err. It sends the handler's response
 // after a commit, or after a rollback that its status caused. Otherwise, or if the handler misused
 // the transaction or lost a lock, it sends a problem.
-func (i *idempotent) answerAfterTx(w http.ResponseWriter, r *http.Request, c guardCall, rec *recorder.Recorder, err error) {
+func (txPolicy) answer(x *exchange, _ idempotency.Info, err error) {
 	if err != nil {
-		recorder.RetractSuccess(w)
+		recorder.RetractSuccess(x.w)
 	}
 	cause, isMistake := errors.AsType[mistake](err)
 	holdMistake, misusedHold := errors.AsType[txscope.HoldMistake](err)
 	_, reportedFailure := errors.AsType[statusError](err)
 	switch {
 	case errors.Is(err, txscope.ErrEnded):
-		txEndedProblem().write(w, r, i.DocsURL)
+		x.fail(txEndedProblem())
 	case misusedHold:
-		rolledBackProblem(mistake(holdMistake)).write(w, r, i.DocsURL)
+		x.fail(rolledBackProblem(mistake(holdMistake)))
 	case errors.Is(err, txscope.ErrLockEnded):
-		c.lockEndedProblem().write(w, r, i.DocsURL)
+		x.fail(x.lockEndedProblem())
 	case err == nil, reportedFailure:
-		rec.Finish()
+		x.rec.Finish()
 	case errors.Is(err, txscope.ErrTimeout):
-		rolledBackProblem("exceeded ExecTimeout").write(w, r, i.DocsURL)
+		x.fail(rolledBackProblem("exceeded ExecTimeout"))
 	case errors.Is(err, txscope.ErrStatementFailed):
-		rolledBackProblem("reported success after a failed statement").write(w, r, i.DocsURL)
+		x.fail(rolledBackProblem("reported success after a failed statement"))
 	case isMistake:
-		rolledBackProblem(cause).write(w, r, i.DocsURL)
+		x.fail(rolledBackProblem(cause))
 	case errors.Is(err, txscope.ErrCommitRefused):
-		c.commitRefusedProblem().write(w, r, i.DocsURL)
+		x.fail(x.commitRefusedProblem())
 	default:
-		c.notStoredProblem().write(w, r, i.DocsURL)
+		x.fail(x.notStoredProblem())
 	}
 }
-
-// errRouterSilence reports that a handler behind Echo or Gin wrote no response. It is stored as the
-// reason for an unknown outcome, so it must be short.
-const errRouterSilence = mistake("wrote no response inside the guard, and Echo and Gin can send an error later: use the recipe in quorumlock's examples/routers, before your error middleware")
