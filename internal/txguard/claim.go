@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -20,7 +21,7 @@ func (s *session) Claim(ctx context.Context, r idempotency.ClaimRequest, polling
 		s.trace(ctx, "claim", begun, err)
 		return idempotency.Claim{}, storecall.Wrap(s.caller, "claim", err)
 	}
-	opened := make(chan Tx, 1)
+	opened := make(chan *turnTx, 1)
 	accepted := false
 	defer func() {
 		if !accepted { // the claim may succeed after its timeout, or a hook may have panicked
@@ -65,20 +66,19 @@ func (s *session) PollGroup() fingerprint.Print { return "" }
 // Retained ignores an outage, because a record is lost only together with its operation's writes.
 func (s *session) Retained(idempotency.Claim, bool) time.Duration { return s.Config.Retention }
 
-// openInTurn begins a transaction and claims the key with open, for a caller that holds a pool
-// turn. The returned transaction ends that turn when it ends. If there is none, it ends at once.
-func (s *session) openInTurn(ctx context.Context, r idempotency.ClaimRequest) (tx Tx, claim idempotency.Claim, err error) {
-	turns := &s.turns
+// openInTurn calls open for a caller that holds a pool turn. The returned transaction keeps that
+// turn. If there is none, the turn ends at once.
+func (s *session) openInTurn(ctx context.Context, r idempotency.ClaimRequest) (held *turnTx, _ idempotency.Claim, _ error) {
 	defer func() {
-		if tx == nil {
-			turns.end()
+		if held == nil {
+			s.turns.end()
 		}
 	}()
-	tx, claim, err = s.open(ctx, r)
+	tx, claim, err := s.open(ctx, r)
 	if tx != nil {
-		tx = &turnTx{Tx: tx, turns: turns}
+		held = &turnTx{Tx: tx, endTurn: sync.OnceFunc(s.turns.end)}
 	}
-	return tx, claim, err
+	return held, claim, err
 }
 
 // open begins a transaction and claims the key in it, unless the call has NoRecord. A replay may wait
@@ -116,7 +116,7 @@ func (s *session) mayHaveMissedRecord() bool {
 }
 
 // discard rolls back the transaction that arrives on opened, if any, in the background.
-func (s *session) discard(ctx context.Context, opened <-chan Tx) {
+func (s *session) discard(ctx context.Context, opened <-chan *turnTx) {
 	s.Calls.After(ctx, 0, func() {
 		if tx := <-opened; tx != nil {
 			s.rollback(ctx, tx)

@@ -12,15 +12,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
-// A txOutcome says whether an operation's writes are committed, are not, or may yet be.
-type txOutcome uint8
-
-const (
-	notCommitted txOutcome = iota
-	maybeCommitting
-	committed
-)
-
 // uncertainHold is how long locks outlast a commit that was not confirmed.
 const uncertainHold = 5 * time.Second
 
@@ -38,11 +29,12 @@ func (s *session) Finish(ctx context.Context, result idempotency.Result, err err
 	s.tx = nil
 	switch err {
 	case nil:
-		s.outcome = maybeCommitting // in case the store or a hook panics
-		err = s.commit(ctx, tx.Commit, result)
-		s.outcome = commitOutcome(err)
+		s.maybeCommitting = true // in case the store or a hook panics
+		err = s.commit(ctx, tx, tx.Commit, result)
+		s.maybeCommitting = errors.Is(err, idempotency.ErrUnknown)
+		s.committed = err == nil
 	case guardcall.ErrReject:
-		err = s.commit(ctx, tx.Reject, result)
+		err = s.commit(ctx, tx, tx.Reject, result)
 	default:
 		storeErr := s.rollback(ctx, tx)
 		if errors.Is(storeErr, txscope.ErrEnded) {
@@ -60,7 +52,7 @@ func (s *session) Finish(ctx context.Context, result idempotency.Result, err err
 func (s *session) Close() {
 	s.scope.stopTimer()
 	s.releaseLocks()
-	if s.outcome == committed {
+	if s.committed {
 		s.scope.afterCommit.run()
 	}
 }
@@ -71,7 +63,7 @@ func (s *session) releaseLocks() {
 	if locks == nil {
 		return
 	}
-	if s.outcome == maybeCommitting {
+	if s.maybeCommitting {
 		s.Calls.After(context.Background(), uncertainHold, locks.release)
 		return
 	}
@@ -104,11 +96,11 @@ func (s *session) review(result idempotency.Result, err error) error {
 	return err
 }
 
-// commit stores result and commits by calling finish, which is Tx.Commit or Tx.Reject. Its error
+// commit stores result and commits by calling finish, which is tx.Commit or tx.Reject. Its error
 // never matches ErrStoreUnavailable, which would tell the caller that nothing was executed.
-func (s *session) commit(ctx context.Context, finish func(context.Context, []byte, func() error) error, result idempotency.Result) error {
+func (s *session) commit(ctx context.Context, tx *turnTx, finish func(context.Context, []byte, func() error) error, result idempotency.Result) error {
 	response := s.Encode(result)
-	err := s.end(ctx, "complete", func(ctx context.Context) error { return finish(ctx, response, s.scope.checkCommit) })
+	err := s.end(ctx, tx, "complete", func(ctx context.Context) error { return finish(ctx, response, s.scope.checkCommit) })
 	switch {
 	case err == nil:
 		return nil
@@ -119,26 +111,17 @@ func (s *session) commit(ctx context.Context, finish func(context.Context, []byt
 	return fmt.Errorf("%w: %w", unknown, err)
 }
 
-// commitOutcome returns what the error of session.commit shows about the operation's writes.
-func commitOutcome(err error) txOutcome {
-	switch {
-	case err == nil:
-		return committed
-	case errors.Is(err, idempotency.ErrUnknown):
-		return maybeCommitting
-	}
-	return notCommitted
-}
-
 // rollback rolls back tx, as the traced step "abandon".
-func (s *session) rollback(ctx context.Context, tx Tx) error {
-	return s.end(ctx, "abandon", tx.Rollback)
+func (s *session) rollback(ctx context.Context, tx *turnTx) error {
+	return s.end(ctx, tx, "abandon", tx.Rollback)
 }
 
-// end runs call, which commits or rolls back, for at most StoreTimeout, and traces it as step.
-func (s *session) end(ctx context.Context, step string, call func(context.Context) error) error {
+// end runs call, which commits or rolls back tx, for at most StoreTimeout, and traces it as step. The
+// turn of tx ends only when call returns, because its connection is in use until then.
+func (s *session) end(ctx context.Context, tx *turnTx, step string, call func(context.Context) error) error {
 	begun := s.Config.Clock.Now()
 	_, err := storecall.AwaitFor(ctx, &s.Calls, s.Config.StoreTimeout, func(ctx context.Context) (struct{}, error) {
+		defer tx.endTurn()
 		return struct{}{}, call(ctx)
 	})
 	s.trace(ctx, step, begun, err)

@@ -191,33 +191,10 @@ func (s *session) awaitGrant(ctx context.Context, w *turnWaiter, d time.Duration
 	return cmp.Or(s.caller.Err(), ctx.Err())
 }
 
-// A turnTx wraps a transaction to give back its turn, the right to use a connection, as soon as that is free.
+// A turnTx is a transaction with its turn, the right to use a connection.
 type turnTx struct {
 	Tx
-	turns *poolTurns // gets the turn back when the transaction ends
-	ended sync.Once  // gives back the right to use a connection only once
-}
-
-// endTurn returns the transaction's turn to the pool. Further calls do nothing.
-func (t *turnTx) endTurn() { t.ended.Do(t.turns.end) }
-
-// Commit stores response and commits unless check fails. It then always lets another call use the connection.
-func (t *turnTx) Commit(ctx context.Context, response []byte, check func() error) error {
-	defer t.endTurn()
-	return t.Tx.Commit(ctx, response, check)
-}
-
-// Reject undoes the operation's writes, and commits only the record with response unless check
-// fails. It then always lets another call use the connection.
-func (t *turnTx) Reject(ctx context.Context, response []byte, check func() error) error {
-	defer t.endTurn()
-	return t.Tx.Reject(ctx, response, check)
-}
-
-// Rollback undoes the operation's writes and the claim. It then always lets another call use the connection.
-func (t *turnTx) Rollback(ctx context.Context) error {
-	defer t.endTurn()
-	return t.Tx.Rollback(ctx)
+	endTurn func() // gives the turn back once the connection is free; further calls do nothing
 }
 
 // Interrupt tries to roll back during the operation. If that frees the connection, it returns the

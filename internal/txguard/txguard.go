@@ -82,9 +82,10 @@ type session struct {
 	caller  context.Context // the context passed to Do
 	arrived clock.Instant   // when the call began
 
-	tx      Tx        // the open transaction; set by a claim whose outcome is Created, until Undo or Finish
-	scope   *scope    // set by Start
-	outcome txOutcome // set by Finish
+	tx              *turnTx // the open transaction; set by a claim whose outcome is Created, until Undo or Finish
+	scope           *scope  // set by Start
+	committed       bool    // the operation's writes have committed
+	maybeCommitting bool    // the commit of those writes is unconfirmed, and may still be running
 
 	// replay is the transaction of a duplicate that waits for a standby. open sets it before the
 	// wait: a timeout loses open's result, but Claim must still extend the record's retention and
