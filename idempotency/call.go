@@ -45,7 +45,6 @@ func (c *Call) applyWindow() {
 func (g *Guard) serve(ctx context.Context, c *Call, fn Func) (Result, Info, error) {
 	g.calls.Begin()
 	defer g.calls.End()
-
 	claim, err := c.claimAndTrace(ctx)
 	switch {
 	case c.RunDegraded && errors.Is(err, ErrStoreUnavailable):
@@ -78,9 +77,12 @@ func (c *Call) claimAndTrace(ctx context.Context) (claim Claim, err error) {
 	default:
 		claim, err = c.claimOrWait(ctx)
 	}
-	if err != nil || !c.NoRecord {
-		needsOperator := claim.Outcome == Undecided && c.Config.Reconciler == nil && c.Window == 0
-		c.Config.Trace.claimed(ctx, c.Key, claim, needsOperator, err)
+	reportable := err != nil || !c.NoRecord
+	if hook := c.Config.Trace.Claimed; hook != nil && reportable {
+		hook(ClaimEvent{
+			Operation: c.Key.Operation, Key: c.Key.Digest(), Outcome: claim.Outcome, Age: claim.Age, Err: err, Context: ctx,
+			NeedsOperator: claim.Outcome == Undecided && c.Config.Reconciler == nil && c.Window == 0,
+		})
 	}
 	returned = true
 	return claim, err
@@ -134,7 +136,12 @@ func (c *Call) run(detached, running context.Context, fn Func) (end Ending) {
 		if err != errPanicked {
 			err = end.Err
 		}
-		c.Config.Trace.ran(detached, c.ex, elapsed, end.StoreErr == nil, err)
+		if hook := c.Config.Trace.Ran; hook != nil {
+			hook(RunEvent{
+				Operation: c.Key.Operation, Key: c.Key.Digest(), Attempt: c.ex.Attempt, Takeover: c.ex.Takeover, Degraded: c.ex.Degraded,
+				Elapsed: elapsed, Err: err, Stored: end.StoreErr == nil, NoEffect: hadNoEffect(err), Context: detached,
+			})
+		}
 	}()
 	result, err = fn(running, c.ex)
 	return end
@@ -156,13 +163,8 @@ func (c *Call) answerDuplicate(claim Claim) (Result, Info, error) {
 	case Undecided:
 		return Result{}, info, &UnknownError{claim.Record.Reason, claim.Left, claim.Record.Attempt}
 	}
-	return Result{}, info, newInProgressError(claim)
-}
-
-// newInProgressError returns the error for a claim on a record leased by another owner.
-func newInProgressError(c Claim) *InProgressError {
-	return &InProgressError{
-		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),
-		Age:        c.Age, StartedAt: c.Record.StartedAt, Attempt: c.Record.Attempt,
+	return Result{}, info, &InProgressError{
+		RetryAfter: max(min(claim.Age, claim.Left), minRetryAfter),
+		Age:        claim.Age, StartedAt: claim.Record.StartedAt, Attempt: claim.Record.Attempt,
 	}
 }

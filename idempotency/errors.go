@@ -122,46 +122,31 @@ func NoEffect(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &noEffectError{err}
+	return &markedError{err, true}
 }
 
-// A noEffectError marks the error of an execution that had no side effects; see [NoEffect].
-type noEffectError struct {
-	err error // the error passed to NoEffect, of an execution that changed nothing
+// A markedError says whether the execution that returned err had no effect. The outermost mark counts.
+type markedError struct {
+	err      error
+	noEffect bool
 }
 
-// Error returns the original error's text, which the [NoEffect] mark does not change.
-func (e *noEffectError) Error() string  { return e.err.Error() }
-func (e *noEffectError) Unwrap() error  { return e.err }
-func (e *noEffectError) noEffect() bool { return true }
+func (e *markedError) Error() string { return e.err.Error() }
+func (e *markedError) Unwrap() error { return e.err }
 
-// maskedNoEffectError hides the [NoEffect] mark of an error returned by Do. If calls to Do are nested, the
+// maskNoEffect hides any [NoEffect] mark of an error that Do returns. If calls to Do are nested, the
 // outer Func may return that error after an effect of its own, and the mark would wrongly free its key.
-type maskedNoEffectError struct {
-	err error // an error whose NoEffect mark must not make an enclosing Do free its key
-}
-
-// Error returns the text of the wrapped error, of which e hides only the [NoEffect] mark.
-func (e *maskedNoEffectError) Error() string { return e.err.Error() }
-
-// Unwrap returns the error that still has the [NoEffect] mark, so that errors.Is finds its causes.
-func (e *maskedNoEffectError) Unwrap() error { return e.err }
-
-// noEffect returns false, so that hadNoEffect stops here and misses the wrapped error's [NoEffect] mark.
-func (e *maskedNoEffectError) noEffect() bool { return false }
-
-// maskNoEffect hides any [NoEffect] mark of err, so that an enclosing Do does not free its own key too.
 func maskNoEffect(err error) error {
 	if hadNoEffect(err) {
-		return &maskedNoEffectError{err}
+		return &markedError{err, false}
 	}
 	return err
 }
 
 // hadNoEffect reports whether an execution's error has a [NoEffect] mark that maskNoEffect has not hidden.
 func hadNoEffect(err error) bool {
-	var e interface{ noEffect() bool }
-	return errors.As(err, &e) && e.noEffect()
+	mark, ok := errors.AsType[*markedError](err)
+	return ok && mark.noEffect
 }
 
 // sanitizeText returns reason as every store accepts it: valid UTF-8 without NUL, of at most maxReason bytes.

@@ -22,9 +22,8 @@ func (l *lease) Start(ctx context.Context, claim Claim) (context.Context, *Endin
 // takeOver reconciles the earlier attempts, and returns nil if they certainly had no effect.
 // Otherwise it stores the verdict, which ends the call.
 func (l *lease) takeOver(ctx context.Context, before Record) *Ending {
-	ex := l.ex
-	ex.Takeover = true
-	ex.fingerprint = before.Fingerprint // may be one of the request's Alternates
+	l.ex.Takeover = true
+	l.ex.fingerprint = before.Fingerprint // may be one of the request's Alternates
 	answered := false
 	defer func() {
 		if !answered {
@@ -38,13 +37,13 @@ func (l *lease) takeOver(ctx context.Context, before Record) *Ending {
 		verdict = CannotTell(context.Cause(l.running).Error())
 	}
 	if verdict.kind == didNotHappen {
-		ex.reconciled = true
+		l.ex.reconciled = true
 		return nil
 	}
 	l.stopRenewal()
 	if verdict.kind == cannotTell {
 		storeErr := l.markUnknown(ctx, verdict.reason, l.Config.UnknownRetry)
-		return &Ending{Err: &UnknownError{verdict.reason, l.Config.UnknownRetry, ex.Attempt}, StoreErr: storeErr}
+		return &Ending{Err: &UnknownError{verdict.reason, l.Config.UnknownRetry, l.ex.Attempt}, StoreErr: storeErr}
 	}
 	end := &Ending{Result: verdict.result, StoreErr: l.complete(ctx, verdict.result, false)}
 	if verdict.result.Tombstone {
@@ -56,7 +55,7 @@ func (l *lease) takeOver(ctx context.Context, before Record) *Ending {
 // Finish stops the renewal, and stores the outcome.
 func (l *lease) Finish(ctx context.Context, result Result, err error) Ending {
 	if cause := context.Cause(l.running); errors.Is(err, context.Canceled) && cause != nil && !errors.Is(err, cause) {
-		err = fmt.Errorf("%w: %w", err, cause) // drivers report only that the context was canceled
+		err = fmt.Errorf("%w: %w", err, cause) // libraries report only that the context was canceled
 	}
 	l.stopRenewal()
 	end := Ending{Result: result, Err: err}

@@ -73,12 +73,10 @@ func (v Verdict) String() string {
 	return "cannot_tell"
 }
 
-const noReconciler = "no Reconciler is configured"
-
 // reconcile returns the Reconciler's verdict on r, or CannotTell if there is no Reconciler.
 func (c *Call) reconcile(ctx context.Context, r Record) Verdict {
 	begun := c.Config.Clock.Now()
-	v, err := CannotTell(noReconciler), error(nil)
+	v, err := CannotTell("no Reconciler is configured"), error(nil)
 	if c.Config.Reconciler != nil {
 		v, err = c.Config.Reconciler(ctx, r)
 	}
@@ -88,6 +86,11 @@ func (c *Call) reconcile(ctx context.Context, r Record) Verdict {
 	if v.kind == cannotTell && v.reason == "" {
 		v.reason = "the Reconciler could not determine the outcome"
 	}
-	c.Config.Trace.reconciled(ctx, r, v, c.Config.Clock.Now().Lower(begun), c.Config.Reconciler == nil, err)
+	if hook := c.Config.Trace.Reconciled; hook != nil {
+		hook(ReconcileEvent{
+			Operation: r.Key.Operation, Key: r.Key.Digest(), Attempt: r.Attempt, Verdict: v.String(),
+			Elapsed: c.Config.Clock.Now().Lower(begun), Err: err, NeedsOperator: c.Config.Reconciler == nil, Context: ctx,
+		})
+	}
 	return v
 }

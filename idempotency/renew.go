@@ -143,5 +143,7 @@ func (r *renewer) lapseError() error {
 // reportLoss cancels the execution with err, the reason for losing its lease, and calls Trace.Lost.
 func (r *renewer) reportLoss(ctx context.Context, err error) {
 	r.end(err)
-	r.Config.Trace.lost(ctx, r.ex, err)
+	if hook := r.Config.Trace.Lost; hook != nil {
+		hook(LostEvent{Operation: r.Key.Operation, Key: r.Key.Digest(), Attempt: r.ex.Attempt, Err: err, Context: ctx})
+	}
 }

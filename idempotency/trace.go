@@ -193,41 +193,6 @@ func (e SweepEvent) String() string {
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// claimed reports the result of claiming k to the Claimed hook, if it is set.
-func (t *Trace) claimed(ctx context.Context, k Key, c Claim, needsOperator bool, err error) {
-	if t.Claimed != nil {
-		t.Claimed(ClaimEvent{Operation: k.Operation, Key: k.Digest(), Outcome: c.Outcome, Age: c.Age, Err: err, NeedsOperator: needsOperator, Context: ctx})
-	}
-}
-
-// ran reports a finished execution to the Ran hook, if it is set.
-func (t *Trace) ran(ctx context.Context, ex *Execution, elapsed time.Duration, stored bool, err error) {
-	if t.Ran != nil {
-		t.Ran(RunEvent{
-			Operation: ex.Key.Operation, Key: ex.record.Digest(), Attempt: ex.Attempt,
-			Takeover: ex.Takeover, Degraded: ex.Degraded, Elapsed: elapsed, Err: err, Stored: stored, NoEffect: hadNoEffect(err),
-			Context: ctx,
-		})
-	}
-}
-
-// reconciled reports the verdict on r to the Reconciled hook, if it is set.
-func (t *Trace) reconciled(ctx context.Context, r Record, v Verdict, elapsed time.Duration, needsOperator bool, err error) {
-	if t.Reconciled != nil {
-		t.Reconciled(ReconcileEvent{
-			Operation: r.Key.Operation, Key: r.Key.Digest(), Attempt: r.Attempt,
-			Verdict: v.String(), Elapsed: elapsed, Err: err, NeedsOperator: needsOperator, Context: ctx,
-		})
-	}
-}
-
-// lost reports the loss of the lease of ex to the Lost hook, if it is set.
-func (t *Trace) lost(ctx context.Context, ex *Execution, err error) {
-	if t.Lost != nil {
-		t.Lost(LostEvent{Operation: ex.Key.Operation, Key: ex.record.Digest(), Attempt: ex.Attempt, Err: err, Context: ctx})
-	}
-}
-
 // called reports a finished store call to the Called hook, if it is set.
 func (t *Trace) called(ctx context.Context, operation, step string, tries int, elapsed time.Duration, err error) {
 	if t.Called != nil {
