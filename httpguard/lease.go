@@ -1,6 +1,7 @@
 package httpguard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -33,7 +34,7 @@ func (leasePolicy) judge(ctx context.Context, x *exchange, run *Run) (idempotenc
 	case state.Silent && recorder.IsEchoOrGin(x.w):
 		return idempotency.Result{}, failureOf(ctx, run.effect, errRouterSilence)
 	}
-	status := x.rec.FinalStatus()
+	status := cmp.Or(state.Status, http.StatusOK)
 	if effect := x.decideEffect(run, status); effect != Final {
 		return idempotency.Result{}, failureOf(ctx, effect, statusError(status))
 	}

@@ -39,7 +39,7 @@ func (txPolicy) judge(_ context.Context, x *exchange, run *Run) (idempotency.Res
 	}
 	result := x.encodeResponse()
 	if result.Tombstone {
-		return idempotency.Result{}, tooLargeMistake(x.rec.Limit())
+		return idempotency.Result{}, tooLargeMistake(x.MaxResponse)
 	}
 	return result, ending
 }
@@ -56,7 +56,7 @@ func chooseEnding(x *exchange, run *Run) error {
 	case failsWithStatusOK(state.Header):
 		return mistake("answered in a protocol that reports failures with status 200")
 	case state.Overflowed:
-		return tooLargeMistake(x.rec.Limit())
+		return tooLargeMistake(state.Limit)
 	case state.Truncated:
 		return mistake("wrote a response shorter than its Content-Length")
 	case run.effect == Final:

@@ -17,7 +17,7 @@ const formType = "application/x-www-form-urlencoded"
 // A body that contains any of nonFormChars is not treated as a form, because a
 // real form escapes them. It may be JSON, since curl labels every body as a
 // form by default, and decoding JSON as a form would equate "+" with a space.
-func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
+func (n *normalization) normalizeForm(body []byte) (text []byte, opaque bool) {
 	if bytes.ContainsAny(body, nonFormChars) {
 		return body, true
 	}
@@ -49,7 +49,7 @@ func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
 const nonFormChars = "\"{}<>\\ \t\r\n"
 
 // normalizeText applies the scheme's Unicode normalization, if any, to text.
-func (n normalizer) normalizeText(text string) string {
+func (n *normalization) normalizeText(text string) string {
 	if normal := n.scheme.Text([]byte(text)); string(normal) != text {
 		return string(normal)
 	}

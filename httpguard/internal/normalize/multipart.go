@@ -73,7 +73,7 @@ func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byt
 
 // normalizePartHeader returns the canonical value of a part's header, and whether to fingerprint it.
 // Content-Length and identity transfer encodings are left out, because only some clients send them.
-func (n normalizer) normalizePartHeader(name, value string) (canonical string, significant bool) {
+func (n *normalization) normalizePartHeader(name, value string) (canonical string, significant bool) {
 	switch name {
 	case "Content-Length":
 		return "", false

@@ -37,16 +37,11 @@ type Content struct {
 	Truncatable bool
 }
 
-// A normalizer rewrites request bodies so that equivalent ones have the same bytes.
-type normalizer struct {
-	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
-	depth  int                 // how many more levels of nested multipart content may be normalized
-}
-
 // A normalization is the state of normalizing one request body.
 type normalization struct {
-	normalizer
-	memory reservation // this body's share of the process-wide limit on memory for normalizing
+	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
+	depth  int                 // how many more levels of nested multipart content may be normalized
+	memory reservation         // this body's share of the process-wide limit on memory for normalizing
 
 	// truncate reproduces a bug of older versions, to match their records: if the decompressor has
 	// consumed all input on reaching the size limit, the rest of its output is ignored.
@@ -72,7 +67,7 @@ func FormatOf(s *fingerprint.Scheme, r *http.Request) Format {
 // fails strict parsing. For a large body, it may wait for a share of the memory limit. If truncate is
 // set, it returns the form that older versions used; see Content.Truncatable.
 func (f Format) Body(body []byte, truncate bool) (Content, error) {
-	n := normalization{normalizer: normalizer{f.Scheme, maxLevels}, truncate: truncate}
+	n := normalization{scheme: f.Scheme, depth: maxLevels, truncate: truncate}
 	n.memory.bodySize = int64(len(body))
 	defer n.memory.release()
 	return n.normalizeContent(f.ContentType, f.Encoding, body)

@@ -65,13 +65,11 @@ func NewTx(w http.ResponseWriter, limit int64) *Recorder {
 // Writer returns the writer for the handler.
 func (r *Recorder) Writer() http.ResponseWriter { return &r.writer }
 
-// Limit returns the limit that r was created with.
-func (r *Recorder) Limit() int64 { return r.limit }
-
 // A State describes a response.
 type State struct {
 	Status     int         // zero if none is set
 	Header     http.Header // the headers when the status was set
+	Limit      int64       // as passed to New or NewTx
 	Silent     bool        // the handler has neither written nor flushed
 	Sent       bool        // the response has exceeded the limit, and is being streamed
 	Overflowed bool        // the response has exceeded the limit, and a write has failed
@@ -81,17 +79,11 @@ type State struct {
 
 // State returns what the handler has done so far.
 func (r *Recorder) State() State {
-	return State{r.status, r.snapshot, r.isSilent(), r.sent, r.overflowed, r.isTruncated(), r.failedLate}
+	return State{r.status, r.snapshot, r.limit, r.isSilent(), r.sent, r.overflowed, r.isTruncated(), r.failedLate}
 }
 
 // DiscardWrites ignores further writes, so that a router cannot append to the guard's problem.
 func (r *Recorder) DiscardWrites() { r.discardWrites = true }
-
-// FinalStatus returns the status, which it sets to 200 if the handler has not set one.
-func (r *Recorder) FinalStatus() int {
-	r.setDefaultStatus()
-	return r.status
-}
 
 var errResponseTooLarge = errors.New("httpguard: the response is larger than MaxResponse")
 

@@ -11,11 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
 )
 
-// Key returns the lock key for a request, built from the user, path, r's method and query, and a digest
+// Key returns a request's lock key: the user, r's method, the path target with r's query, and a digest
 // of intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
 // and method are escaped and the digest has a fixed length.
-func Key(user string, r *http.Request, path string, intent []byte) string {
-	target := path
+func Key(user string, r *http.Request, target string, intent []byte) string {
 	if query := normalize.Query(r.URL.RawQuery); query != "" {
 		target += "?" + query
 	}
