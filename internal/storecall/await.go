@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Await calls f in a new goroutine and returns its result. Some clients ignore contexts, so once
+// Await calls f in a new goroutine and returns its result. Some stores ignore contexts, so once
 // ctx is done, Await waits only for c.Grace and then returns an error wrapping ctx.Err(). In
 // that case f keeps running, and [Tracker.Wait] waits for it.
 func Await[T any](ctx context.Context, c *Caller, f func(context.Context) (T, error)) (none T, _ error) {

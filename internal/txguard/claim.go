@@ -28,7 +28,7 @@ func (s *session) Claim(ctx context.Context, r idempotency.ClaimRequest, polling
 			s.discard(context.WithoutCancel(ctx), opened)
 		}
 	}()
-	// Start a new timeout after the wait, because a driver closes the connection if a statement times out.
+	// Start a new timeout after the wait, because an SQL driver closes the connection if a statement times out.
 	claim, err := storecall.AwaitFor(ctx, &s.Calls, s.Config.StoreTimeout, func(ctx context.Context) (idempotency.Claim, error) {
 		defer close(opened)
 		tx, claim, err := s.openInTurn(ctx, r)

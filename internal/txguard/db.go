@@ -36,7 +36,7 @@ type DB interface {
 // A Tx is the open transaction of one execution. The session calls exactly one of Commit, Reject
 // and Rollback, which end the transaction even if they fail.
 type Tx interface {
-	// Handle returns the driver's transaction.
+	// Handle returns the SQL driver's transaction.
 	Handle() any
 
 	// KeepsSnapshot reports whether every statement reads the snapshot that the first one took.
@@ -53,8 +53,8 @@ type Tx interface {
 	// Rollback undoes the operation's writes and the claim.
 	Rollback(ctx context.Context) error
 
-	// Interrupt rolls back while the operation still runs, if the driver allows that. It reports
-	// whether the connection is now free.
+	// Interrupt rolls back while the operation still runs, if the SQL driver allows that. It
+	// reports whether the connection is now free.
 	Interrupt() bool
 }
 

@@ -59,15 +59,14 @@ func (s *session) Close() {
 
 // releaseLocks releases the locks of Hold, but only after uncertainHold if a commit may be running.
 func (s *session) releaseLocks() {
-	locks := s.scope.locks
-	if locks == nil {
+	if s.scope.locks == nil {
 		return
 	}
 	if s.maybeCommitting {
-		s.Calls.After(context.Background(), uncertainHold, locks.release)
+		s.Calls.After(context.Background(), uncertainHold, s.scope.locks.release)
 		return
 	}
-	locks.release()
+	s.scope.locks.release()
 }
 
 // review ends the operation's scope, and returns an error if the transaction must roll back: the

@@ -48,7 +48,7 @@ func newScope(ctx context.Context, tx Tx, timeout time.Duration) *scope {
 	return s
 }
 
-// Handle returns the driver's transaction, for pgstore.Tx and pgstore.TxPgx.
+// Handle returns the SQL driver's transaction, for pgstore.Tx and pgstore.TxPgx.
 func (s *scope) Handle() any { return s.tx.Handle() }
 
 func (s *scope) AfterCommit(ctx context.Context, f func(context.Context)) {
@@ -89,7 +89,7 @@ func (s *scope) beginWait() error {
 		s.mistake = storecall.Invalidf("%w", heldTwice)
 		return s.mistake
 	}
-	// Do not use the context of Hold: if it expired, the driver would close the connection.
+	// Do not use the context of Hold: if it expired, the SQL driver would close the connection.
 	stale, err := s.tx.KeepsSnapshot(s.ctx)
 	if err != nil {
 		return fmt.Errorf("pgstore: Hold: read the isolation level: %w", err)
