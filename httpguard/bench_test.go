@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -16,10 +17,10 @@ import (
 // an in-memory store and lock.
 func BenchmarkMiddleware(b *testing.B) {
 	body := `{"productId":1234567890123456789,"quantity":1,"addressVersion":"7","couponId":null,"note":"` + strings.Repeat("x", 400) + `"}`
-	guard := newGuard(b, memstore.New(nil), idempotency.Config{})
-	next := http.HandlerFunc(created)
-	idempotent := idempotentOn(b, guard, httpguard.IdempotentConfig{}, next)
-	once := submitOnceOn(b, newMemoryLock(), httpguard.SubmitConfig{}, next)
+	guard := guardtest.NewGuard(b, memstore.New(nil), idempotency.Config{})
+	next := http.HandlerFunc(guardtest.Created)
+	idempotent := guardtest.IdempotentOn(b, guard, httpguard.IdempotentConfig{}, next)
+	once := guardtest.SubmitOnceOn(b, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, next)
 	for _, c := range []struct {
 		name string
 		h    http.Handler
@@ -34,7 +35,7 @@ func BenchmarkMiddleware(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				r := request("POST", "/orders", body)
+				r := guardtest.Request("POST", "/orders", body)
 				r.Header.Set("User", fmt.Sprint(i)) // vary the lock key, because release is asynchronous
 				if c.key != nil {
 					r.Header.Set("User", "u1")

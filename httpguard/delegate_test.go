@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -16,31 +17,31 @@ type middleware = func(http.Handler) http.Handler
 
 // bothMiddlewares returns SubmitOnce and Idempotent on a new lock and store.
 func bothMiddlewares(t *testing.T, cfg httpguard.IdempotentConfig) (once, idempotent middleware) {
-	lock, guard := newMemoryLock(), newGuard(t, memstore.New(nil), idempotency.Config{})
-	return func(h http.Handler) http.Handler { return submitOnceOn(t, lock, httpguard.SubmitConfig{}, h) },
-		func(h http.Handler) http.Handler { return idempotentOn(t, guard, cfg, h) }
+	lock, guard := guardtest.NewMemoryLock(), guardtest.NewGuard(t, memstore.New(nil), idempotency.Config{})
+	return func(h http.Handler) http.Handler { return guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, h) },
+		func(h http.Handler) http.Handler { return guardtest.IdempotentOn(t, guard, cfg, h) }
 }
 
 // sendConcurrently sends second while the handler runs for first. It returns the
 // status of second and how often the handler ran.
 func sendConcurrently(t *testing.T, wrap middleware, first, second *http.Request) (status, runs int) {
 	t.Helper()
-	o := newOrder()
+	o := guardtest.NewOrder()
 	h := wrap(o)
 	statuses := [2]chan int{make(chan int, 1), make(chan int, 1)}
 	for i, r := range []*http.Request{first, second} {
-		go func() { statuses[i] <- record(h, r).status }()
+		go func() { statuses[i] <- guardtest.Record(h, r).Status }()
 		synctest.Wait()
 	}
-	close(o.end)
+	close(o.End)
 	if got := <-statuses[0]; got != http.StatusCreated {
 		t.Errorf("first request: got status %d, want 201", got)
 	}
-	return <-statuses[1], int(o.runs.Load())
+	return <-statuses[1], int(o.Runs.Load())
 }
 
 func keyedRequest(method, path string) *http.Request {
-	r := request(method, path, `{"skuId":1}`)
+	r := guardtest.Request(method, path, `{"skuId":1}`)
 	r.Header.Set("Idempotency-Key", "k1")
 	return r
 }
@@ -92,7 +93,7 @@ func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
 		second *http.Request
 		runs   int
 	}{
-		{"same URL without a key", request("PUT", "/carts/1", `{"skuId":1}`), 1},
+		{"same URL without a key", guardtest.Request("PUT", "/carts/1", `{"skuId":1}`), 1},
 		{"other URL", keyedRequest("PUT", "/lists/1"), 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -69,7 +70,7 @@ var responseHandlers = map[string]http.HandlerFunc{
 	"short":           func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<html>") },
 	"long":            func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("long ", 2000)) },
 	"multiple writes": func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<ht"); io.WriteString(w, "ml>") },
-	"201":             created,
+	"201":             guardtest.Created,
 	"204":             func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
 	"304":             func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNotModified) },
 	"status only":     func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusAccepted) },
@@ -126,14 +127,14 @@ var responseHandlers = map[string]http.HandlerFunc{
 // Idempotent does not change response headers. A replay differs only by
 // omitting unstorable headers and adding Idempotent-Replayed.
 func TestResponseKeepsHandlerHeaders(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
 		for name, handler := range responseHandlers {
 			if name == "exceeds Content-Length" && http2 {
 				continue // the HTTP/2 server sends the excess, and the client rejects it
 			}
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			s.create = handler
-			server := serve(t, s.handler, http2)
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s.Create = handler
+			server := guardtest.Serve(t, s.Handler, http2)
 			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 			want, wantBody := sendRaw(t, server, "POST", "/orders")
 			for _, what := range []string{"first", "replay"} {
@@ -220,12 +221,12 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 			if strings.Contains(how, "flushed") || how == "multiple writes" || how == "exceeds Content-Length" {
 				continue // these depend on write boundaries, which buffering removes
 			}
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			s.create = handler
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s.Create = handler
 			// TimeoutHandler sends the headers as they are when the handler
 			// returns.
-			server := serve(t, http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				around(s.handler, w, r)
+			server := guardtest.Serve(t, http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				around(s.Handler, w, r)
 			}), time.Minute, ""), false)
 			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 			want, _ := sendRaw(t, server, "POST", "/orders")
@@ -244,11 +245,11 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 // Outer middleware may compress any response: the handler's, a replay, or a
 // problem from either middleware.
 func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, httpguard.IdempotentConfig{MaxBody: 100}, idempotency.Config{})
-		s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
-		lock := newMemoryLock()
-		server := serve(t, zipping(submitOnceOn(t, lock, httpguard.SubmitConfig{}, s.handler)), http2)
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{MaxBody: 100}, idempotency.Config{})
+		s.Create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
+		lock := guardtest.NewMemoryLock()
+		server := guardtest.Serve(t, zipping(guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, s.Handler)), http2)
 		read := func(want string, header ...string) {
 			t.Helper()
 			_, body := sendRaw(t, server, "POST", "/orders", header...)
@@ -266,19 +267,19 @@ func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
 		if _, err := lock.TryAcquire(context.Background(), "submit:u1:POST:/orders:44136fa355b3678a"); err != nil {
 			t.Fatal(err)
 		}
-		lock.mu.Lock()
-		lock.held["submit:u1:POST:/orders:44136fa355b3678a"].kept = true
-		lock.mu.Unlock()
+		lock.Mu.Lock()
+		lock.Held["submit:u1:POST:/orders:44136fa355b3678a"].Kept = true
+		lock.Mu.Unlock()
 		read("#submitted-twice")
 	})
 }
 
 func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
 		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
-		s := newService(t, httpguard.IdempotentConfig{StoreHeaders: []string{
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{StoreHeaders: []string{
 			"X-Total", "X-Hop", "X-Outer", "Set-Cookie", "date", "traceparent", "proxy-authenticate", "X-B3-TraceId"}}, idempotency.Config{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			h := w.Header()
 			for name, value := range map[string]string{
 				"Content-Type": "application/x-order", "Content-Language": "de", "Content-Encoding": "x", "Content-Disposition": "inline",
@@ -302,33 +303,33 @@ func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
 			w.Header().Set("X-Outer-Deleted", "x")
 			w.Header().Set("Content-Language", "en")
 			w.Header().Set("Vary", "Origin")
-			s.handler.ServeHTTP(w, r)
+			s.Handler.ServeHTTP(w, r)
 		})
-		server := serve(t, outer, http2)
-		first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r1")
-		again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r2")
-		if first.status != 201 || again.status != 201 || first.body != body || again.body != body {
-			t.Errorf("%d %q, then %d %q", first.status, first.body, again.status, again.body)
+		server := guardtest.Serve(t, outer, http2)
+		first := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r1")
+		again := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r2")
+		if first.Status != 201 || again.Status != 201 || first.Body != body || again.Body != body {
+			t.Errorf("%d %q, then %d %q", first.Status, first.Body, again.Status, again.Body)
 		}
 		for _, name := range []string{"Content-Type", "Content-Language", "Content-Encoding", "Content-Disposition", "Content-Location",
 			"Location", "ETag", "Last-Modified", "Link", "Vary", "X-Total", "Content-Length"} {
-			if a, b := first.header.Values(name), again.header.Values(name); len(a) == 0 || !slices.Equal(a, b) {
+			if a, b := first.Header.Values(name), again.Header.Values(name); len(a) == 0 || !slices.Equal(a, b) {
 				t.Errorf("%s is %q, then %q", name, a, b)
 			}
 		}
 		for _, name := range []string{"Set-Cookie", "WWW-Authenticate", "Proxy-Authenticate", "Authorization", "Age", "Server",
 			"Traceparent", "X-B3-TraceId", "X-Request-Id", "X-Unlisted", "X-Hop"} {
-			if values := again.header.Values(name); len(values) > 0 {
+			if values := again.Header.Values(name); len(values) > 0 {
 				t.Errorf("%s is replayed: %q", name, values)
 			}
 		}
-		if first.header.Get("Set-Cookie") == "" || first.header.Get("X-Unlisted") == "" || first.header.Get("X-Outer-Deleted") != "" {
-			t.Errorf("first response lacks the handler's header changes: %v", first.header)
+		if first.Header.Get("Set-Cookie") == "" || first.Header.Get("X-Unlisted") == "" || first.Header.Get("X-Outer-Deleted") != "" {
+			t.Errorf("first response lacks the handler's header changes: %v", first.Header)
 		}
-		if again.header.Get("X-Outer") != "r2" || len(again.header.Values("Date")) != 1 || again.header.Get("Date") == "Mon, 30 Nov 2026 00:00:00 GMT" {
-			t.Errorf("replay has headers %v, want fresh X-Outer and Date", again.header)
+		if again.Header.Get("X-Outer") != "r2" || len(again.Header.Values("Date")) != 1 || again.Header.Get("Date") == "Mon, 30 Nov 2026 00:00:00 GMT" {
+			t.Errorf("replay has headers %v, want fresh X-Outer and Date", again.Header)
 		}
-		if again.header.Get("Idempotent-Replayed") != "true" {
+		if again.Header.Get("Idempotent-Replayed") != "true" {
 			t.Error("replay lacks Idempotent-Replayed")
 		}
 	})
@@ -338,20 +339,20 @@ func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
 // replays, unless the handler overrides it.
 func TestReplayKeepsOuterContentType(t *testing.T) {
 	for name, typed := range map[string]string{"unchanged": "", "set again": "application/json", "overridden": "text/plain"} {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-		s.create = func(w http.ResponseWriter, _ *http.Request) {
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s.Create = func(w http.ResponseWriter, _ *http.Request) {
 			if typed != "" {
 				w.Header().Set("Content-Type", typed)
 			}
 			io.WriteString(w, "{}")
 		}
-		server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := guardtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			s.handler.ServeHTTP(w, r)
+			s.Handler.ServeHTTP(w, r)
 		}), false)
 		for range 2 {
-			a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
-			if got, want := a.header.Get("Content-Type"), cmp.Or(typed, "application/json"); got != want {
+			a := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if got, want := a.Header.Get("Content-Type"), cmp.Or(typed, "application/json"); got != want {
 				t.Errorf("%s: %q, want %q", name, got, want)
 			}
 		}
@@ -360,7 +361,7 @@ func TestReplayKeepsOuterContentType(t *testing.T) {
 
 // Headers from a Reconciler are filtered like those from a handler.
 func TestReconciledResponseOmitsUnstorableHeaders(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
 		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
 			return idempotency.Happened(httpguard.Response{
 				Status: http.StatusCreated,
@@ -368,12 +369,12 @@ func TestReconciledResponseOmitsUnstorableHeaders(t *testing.T) {
 			}.Result()), nil
 		},
 	})
-	s.create = answers(500)
-	s.post()
-	a := s.post()
-	if a.status != http.StatusCreated || a.header.Get("Location") == "" || a.header.Get("X-Total") != "7" ||
-		a.header.Get("Set-Cookie") != "" || a.header.Get("X-Other") != "" {
-		t.Errorf("%d %v", a.status, a.header)
+	s.Create = guardtest.Answers(500)
+	s.Post()
+	a := s.Post()
+	if a.Status != http.StatusCreated || a.Header.Get("Location") == "" || a.Header.Get("X-Total") != "7" ||
+		a.Header.Get("Set-Cookie") != "" || a.Header.Get("X-Other") != "" {
+		t.Errorf("%d %v", a.Status, a.Header)
 	}
 }
 
@@ -393,10 +394,10 @@ func TestHandlerKeepsValuesThatMiddlewareAddedMeanwhile(t *testing.T) {
 			}, []string{"early", "session", "own"}},
 		} {
 			t.Run(name+"/"+action, func(t *testing.T) {
-				guard := newGuard(t, memstore.New(nil), idempotency.Config{})
-				server := serve(t, http.HandlerFunc(func(outer http.ResponseWriter, r *http.Request) {
+				guard := guardtest.NewGuard(t, memstore.New(nil), idempotency.Config{})
+				server := guardtest.Serve(t, http.HandlerFunc(func(outer http.ResponseWriter, r *http.Request) {
 					outer.Header().Add(name, "early")
-					idempotentOn(t, guard, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					guardtest.IdempotentOn(t, guard, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 						outer.Header().Add(name, "session")
 						test.change(w)
 						w.WriteHeader(http.StatusCreated)
@@ -417,25 +418,25 @@ func TestReplayKeepsHeadersThatDirectTheClient(t *testing.T) {
 		"HX-Reswap", "HX-Retarget", "HX-Reselect", "HX-Trigger", "HX-Trigger-After-Settle", "HX-Trigger-After-Swap",
 	}
 	unknown := []string{"X-Api-Key", "HX-Secret"}
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = func(w http.ResponseWriter, r *http.Request) {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = func(w http.ResponseWriter, r *http.Request) {
 		for _, name := range kept {
 			w.Header().Set(name, "value of "+name)
 		}
 		for _, name := range unknown {
 			w.Header().Set(name, "secret")
 		}
-		created(w, r)
+		guardtest.Created(w, r)
 	}
-	isOrder(t, s.post(), false)
-	again := s.post()
-	isOrder(t, again, true)
+	guardtest.IsOrder(t, s.Post(), false)
+	again := s.Post()
+	guardtest.IsOrder(t, again, true)
 	for _, name := range kept {
-		if got := again.header.Get(name); got != "value of "+name {
+		if got := again.Header.Get(name); got != "value of "+name {
 			t.Errorf("the replay's %s is %q", name, got)
 		}
 	}
-	_, stored, err := s.guard.Lookup(t.Context(), idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"})
+	_, stored, err := s.Guard.Lookup(t.Context(), idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"})
 	if err != nil || bytes.Contains(stored.Response, []byte("secret")) {
 		t.Errorf("Lookup = %q, %v, want no unknown header", stored.Response, err)
 	}

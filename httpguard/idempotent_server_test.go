@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
@@ -29,33 +30,33 @@ func TestIdempotentRunsOnceAcrossInstances(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		runs.Add(1)
 		<-end
-		created(w, r)
+		guardtest.Created(w, r)
 	})
 	instance := func() http.Handler {
 		client := redis.NewClient(&redis.Options{Addr: shared.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1})
 		t.Cleanup(func() { client.Close() })
-		guard := newGuard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{
+		guard := guardtest.NewGuard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{
 			Lease: time.Minute, StoreTimeout: 10 * time.Second, // tolerate a slow test machine
 		})
-		return idempotentOn(t, guard, httpguard.IdempotentConfig{}, handler)
+		return guardtest.IdempotentOn(t, guard, httpguard.IdempotentConfig{}, handler)
 	}
-	a, b := serve(t, instance(), false), serve(t, instance(), true)
+	a, b := guardtest.Serve(t, instance(), false), guardtest.Serve(t, instance(), true)
 
 	const n = 50
-	answers := make(chan answer, 2*n)
+	answers := make(chan guardtest.Answer, 2*n)
 	var all sync.WaitGroup
 	for range n {
-		all.Go(func() { answers <- send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
-		all.Go(func() { answers <- send(t, b, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+		all.Go(func() { answers <- guardtest.Send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+		all.Go(func() { answers <- guardtest.Send(t, b, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
 	}
 	for range 2*n - 1 {
-		wantProblem(t, await(t, answers), http.StatusConflict, "in-progress")
+		guardtest.WantProblem(t, guardtest.Await(t, answers), http.StatusConflict, "in-progress")
 	}
 	close(end)
-	isOrder(t, await(t, answers), false)
-	isOrder(t, send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1"), true)
-	isOrder(t, send(t, b, "POST", "/orders", " {} ", "Idempotency-Key", `"k1"`), true)
-	wantProblem(t, send(t, b, "POST", "/orders", "[]", "Idempotency-Key", "k1"), http.StatusUnprocessableEntity, "mismatch")
+	guardtest.IsOrder(t, guardtest.Await(t, answers), false)
+	guardtest.IsOrder(t, guardtest.Send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1"), true)
+	guardtest.IsOrder(t, guardtest.Send(t, b, "POST", "/orders", " {} ", "Idempotency-Key", `"k1"`), true)
+	guardtest.WantProblem(t, guardtest.Send(t, b, "POST", "/orders", "[]", "Idempotency-Key", "k1"), http.StatusUnprocessableEntity, "mismatch")
 	all.Wait()
 	if got := runs.Load(); got != 1 {
 		t.Errorf("%d runs", got)
@@ -70,10 +71,10 @@ func TestIdempotentRunsOnceAcrossInstances(t *testing.T) {
 		io.WriteString(w, "made")
 	})
 	handler = dies
-	c := serve(t, instance(), false)
-	if got := send(t, c, "POST", "/orders", "{}", "Idempotency-Key", "k2"); got.status != http.StatusOK || got.body != "made" {
-		t.Errorf("%d %s", got.status, got.body)
+	c := guardtest.Serve(t, instance(), false)
+	if got := guardtest.Send(t, c, "POST", "/orders", "{}", "Idempotency-Key", "k2"); got.Status != http.StatusOK || got.Body != "made" {
+		t.Errorf("%d %s", got.Status, got.Body)
 	}
-	wantProblem(t, send(t, c, "POST", "/orders", "{}", "Idempotency-Key", "k2"), http.StatusServiceUnavailable, "store-unavailable")
-	wantProblem(t, send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
+	guardtest.WantProblem(t, guardtest.Send(t, c, "POST", "/orders", "{}", "Idempotency-Key", "k2"), http.StatusServiceUnavailable, "store-unavailable")
+	guardtest.WantProblem(t, guardtest.Send(t, a, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
 }

@@ -17,12 +17,13 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestKeysAreScopedToPrincipal(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
 	for _, c := range []struct {
 		user, key string
 		replayed  bool
@@ -31,50 +32,50 @@ func TestKeysAreScopedToPrincipal(t *testing.T) {
 		{"a:b", "c", false}, {"a", "b:c", false},
 		{strings.Repeat("u", 300), "k1", false}, {strings.Repeat("u", 299) + "v", "k1", false},
 	} {
-		r := keyed(c.key, "{}")
+		r := guardtest.Keyed(c.key, "{}")
 		r.Header.Set("User", c.user)
-		isOrder(t, record(s.handler, r), c.replayed)
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, r), c.replayed)
 	}
-	r := keyed("k1", "{}")
+	r := guardtest.Keyed("k1", "{}")
 	r.Header.Del("User")
-	wantProblem(t, record(s.handler, r), http.StatusForbidden, "principal-missing")
+	guardtest.WantProblem(t, guardtest.Record(s.Handler, r), http.StatusForbidden, "principal-missing")
 }
 
 // A shortened principal must not collide with another long principal or with
 // one that equals its shortened form.
 func TestLongPrincipalsDoNotCollide(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	long := strings.Repeat("p", 300)
 	digest := sha256.Sum256([]byte(long))
 	for n, principal := range []string{long, long + "p", long[:255], fmt.Sprintf("%s ~%x", long[:128], digest)} {
 		for again := range 2 {
-			r := keyed("k1", `{"skuId":1}`)
+			r := guardtest.Keyed("k1", `{"skuId":1}`)
 			r.Header.Set("User", principal)
-			isOrder(t, record(s.handler, r), again > 0)
+			guardtest.IsOrder(t, guardtest.Record(s.Handler, r), again > 0)
 		}
-		if got := s.runs.Load(); got != int64(n+1) {
+		if got := s.Runs.Load(); got != int64(n+1) {
 			t.Errorf("after %q: %d runs, want %d", principal, got, n+1)
 		}
 	}
 }
 
 func TestKeysAreScopedToOperation(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
 	long := "/loc/" + strings.Repeat("x", 400)
 	for _, replayed := range []bool{false, true} {
 		for _, c := range []struct{ method, path string }{
 			{"PATCH", "/loc/123"}, {"PATCH", "/loc/456"}, {"POST", "/loc/123"}, {"PUT", "/loc/123"}, {"PUT", long + "1"}, {"PUT", long + "2"},
 		} {
-			r := request(c.method, c.path, "{}")
+			r := guardtest.Request(c.method, c.path, "{}")
 			r.Header.Set("Idempotency-Key", "k1")
-			isOrder(t, record(s.handler, r), replayed)
+			guardtest.IsOrder(t, guardtest.Record(s.Handler, r), replayed)
 		}
 	}
 }
 
 // The record is found even if the handler modifies the request.
 func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	var bodies []string
 	inner := http.StripPrefix("/api", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -91,51 +92,51 @@ func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
 			http.Error(w, "no", http.StatusInternalServerError)
 			return
 		}
-		created(w, r)
+		guardtest.Created(w, r)
 	}))
-	s.create = inner.ServeHTTP
-	post := func() answer {
-		r := keyed("k1", `{"skuId": 1}`)
+	s.Create = inner.ServeHTTP
+	post := func() guardtest.Answer {
+		r := guardtest.Keyed("k1", `{"skuId": 1}`)
 		r.URL.Path = "/api/orders"
-		return record(s.handler, r)
+		return guardtest.Record(s.Handler, r)
 	}
-	if a := post(); a.status != 500 {
-		t.Errorf("%d %s", a.status, a.body)
+	if a := post(); a.Status != 500 {
+		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	isOrder(t, post(), false)
-	isOrder(t, post(), true)
+	guardtest.IsOrder(t, post(), false)
+	guardtest.IsOrder(t, post(), true)
 	if !slices.Equal(bodies, []string{`{"skuId": 1}`, `{"skuId": 1}`}) {
 		t.Errorf("the handler read %q", bodies)
 	}
 }
 
 func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		ctx, hangUp := context.WithCancel(t.Context())
 		gone := make(chan struct{}) // closed when the server detects the disconnect
 		stored := make(chan struct{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			hangUp()
 			<-gone
 			if err := r.Context().Err(); err != nil {
 				t.Errorf("the handler's context: %v", err)
 			}
-			created(w, r)
+			guardtest.Created(w, r)
 		}
-		server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := guardtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			stop := context.AfterFunc(r.Context(), func() { close(gone) })
-			s.handler.ServeHTTP(w, r)
-			if !stop() && s.store.called("complete") == 1 {
+			s.Handler.ServeHTTP(w, r)
+			if !stop() && s.Store.Called("complete") == 1 {
 				close(stored)
 			}
 		}), http2)
-		if _, err := trySend(ctx, server, "POST", "/orders", strings.NewReader("{}"), "Idempotency-Key", "k1"); !errors.Is(err, context.Canceled) {
+		if _, err := guardtest.TrySend(ctx, server, "POST", "/orders", strings.NewReader("{}"), "Idempotency-Key", "k1"); !errors.Is(err, context.Canceled) {
 			t.Fatalf("the client got %v", err)
 		}
-		await(t, stored)
-		isOrder(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), true)
-		if runs := s.runs.Load(); runs != 1 {
+		guardtest.Await(t, stored)
+		guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), true)
+		if runs := s.Runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
 	})
@@ -143,31 +144,31 @@ func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
 
 // The handler blocks until every duplicate has received a response.
 func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
 		const n = 100
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		end := make(chan struct{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			<-end
-			created(w, r)
+			guardtest.Created(w, r)
 		}
-		server := serve(t, s.handler, http2)
-		answers := make(chan answer, n)
+		server := guardtest.Serve(t, s.Handler, http2)
+		answers := make(chan guardtest.Answer, n)
 		var all sync.WaitGroup
 		for range n {
-			all.Go(func() { answers <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+			all.Go(func() { answers <- guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
 		}
 		for range n - 1 {
-			a := await(t, answers)
-			wantProblem(t, a, http.StatusConflict, "in-progress")
-			if after := a.header.Get("Retry-After"); len(after) != 1 || after < "1" {
+			a := guardtest.Await(t, answers)
+			guardtest.WantProblem(t, a, http.StatusConflict, "in-progress")
+			if after := a.Header.Get("Retry-After"); len(after) != 1 || after < "1" {
 				t.Errorf("Retry-After %q", after)
 			}
 		}
 		var others sync.WaitGroup
 		other := func() {
-			a := send(t, server, "POST", "/orders", "[]", "Idempotency-Key", "k1")
-			wantProblem(t, a, http.StatusUnprocessableEntity, "mismatch")
+			a := guardtest.Send(t, server, "POST", "/orders", "[]", "Idempotency-Key", "k1")
+			guardtest.WantProblem(t, a, http.StatusUnprocessableEntity, "mismatch")
 		}
 		for range n {
 			others.Go(other) // while the first is running
@@ -175,17 +176,17 @@ func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
 		others.Wait()
 		close(end)
 		all.Wait()
-		isOrder(t, await(t, answers), false)
+		guardtest.IsOrder(t, guardtest.Await(t, answers), false)
 		for range n {
 			others.Go(other)
-			all.Go(func() { answers <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+			all.Go(func() { answers <- guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
 		}
 		all.Wait()
 		others.Wait()
 		for range n {
-			isOrder(t, await(t, answers), true)
+			guardtest.IsOrder(t, guardtest.Await(t, answers), true)
 		}
-		if runs := s.runs.Load(); runs != 1 {
+		if runs := s.Runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
 	})
@@ -195,28 +196,28 @@ func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
 // has no effect.
 func TestClientsClockDoesNotMatter(t *testing.T) {
 	for _, by := range []time.Duration{-time.Hour, time.Hour} {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		wrong := clock.NewSkewed(1)
 		wrong.Step(by)
-		_, other := s.instance(httpguard.IdempotentConfig{}, idempotency.Config{}, wrong)
+		_, other := s.Instance(httpguard.IdempotentConfig{}, idempotency.Config{}, wrong)
 		begun, end := make(chan struct{}), make(chan struct{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			close(begun)
 			<-end
-			created(w, r)
+			guardtest.Created(w, r)
 		}
-		first := make(chan answer)
-		go func() { first <- s.post() }()
-		await(t, begun)
-		wantProblem(t, record(other, keyed("k1", `{"skuId":1}`)), http.StatusConflict, "in-progress")
+		first := make(chan guardtest.Answer)
+		go func() { first <- s.Post() }()
+		guardtest.Await(t, begun)
+		guardtest.WantProblem(t, guardtest.Record(other, guardtest.Keyed("k1", `{"skuId":1}`)), http.StatusConflict, "in-progress")
 		wrong.Step(by)
-		r := keyed("k1", `{"skuId":1}`)
+		r := guardtest.Keyed("k1", `{"skuId":1}`)
 		r.Header.Set("Date", time.Now().Add(by).UTC().Format(http.TimeFormat))
-		wantProblem(t, record(other, r), http.StatusConflict, "in-progress")
+		guardtest.WantProblem(t, guardtest.Record(other, r), http.StatusConflict, "in-progress")
 		close(end)
-		isOrder(t, await(t, first), false)
-		isOrder(t, record(other, keyed("k1", `{"skuId":1}`)), true)
-		if runs := s.runs.Load(); runs != 1 {
+		guardtest.IsOrder(t, guardtest.Await(t, first), false)
+		guardtest.IsOrder(t, guardtest.Record(other, guardtest.Keyed("k1", `{"skuId":1}`)), true)
+		if runs := s.Runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
 	}
@@ -230,7 +231,7 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 		want   string // expected response to a retry
 		runs   int64
 	}{
-		{"500", answers(500), "409 outcome-unknown", 1},
+		{"500", guardtest.Answers(500), "409 outcome-unknown", 1},
 		{"panic", func(http.ResponseWriter, *http.Request) { panic("boom") }, "409 outcome-unknown", 1},
 		{"committed, then 500", func(w http.ResponseWriter, r *http.Request) {
 			httpguard.RunOf(r.Context()).Means(httpguard.Final)
@@ -246,11 +247,11 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 		}, "409 outcome-unknown", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			s.create = c.create
-			recorded(s.handler, keyed("k1", `{"skuId":1}`))
-			checkAnswer(t, s.post(), c.want)
-			if runs := s.runs.Load(); runs != c.runs {
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s.Create = c.create
+			guardtest.Recorded(s.Handler, guardtest.Keyed("k1", `{"skuId":1}`))
+			checkAnswer(t, s.Post(), c.want)
+			if runs := s.Runs.Load(); runs != c.runs {
 				t.Errorf("%d runs, want %d", runs, c.runs)
 			}
 		})
@@ -273,7 +274,7 @@ func TestHandlerReturnLeavesNoKeyInProgress(t *testing.T) {
 				t.Errorf("204 with a body: %v", err)
 			}
 		}, 204},
-		"error":       {answers(422), 422},
+		"error":       {guardtest.Answers(422), 422},
 		"redirect":    {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/orders/o1", http.StatusSeeOther) }, 303},
 		"copy":        {func(w http.ResponseWriter, _ *http.Request) { io.Copy(w, strings.NewReader("copied")) }, 200},
 		"early hints": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(103); w.WriteHeader(201) }, 201},
@@ -291,29 +292,29 @@ func TestHandlerReturnLeavesNoKeyInProgress(t *testing.T) {
 		}, 202},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			s.create = c.create
-			server := serve(t, s.handler, false)
-			first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
-			again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
-			if first.status != c.status || again.status != c.status || first.body != again.body ||
-				again.header.Get("Idempotent-Replayed") != "true" {
-				t.Errorf("%d %q, then %d %q; want %d replayed", first.status, first.body, again.status, again.body, c.status)
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s.Create = c.create
+			server := guardtest.Serve(t, s.Handler, false)
+			first := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			again := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if first.Status != c.status || again.Status != c.status || first.Body != again.Body ||
+				again.Header.Get("Idempotent-Replayed") != "true" {
+				t.Errorf("%d %q, then %d %q; want %d replayed", first.Status, first.Body, again.Status, again.Body, c.status)
 			}
 		})
 	}
 }
 
 func TestGoexitLeavesNoKeyInProgress(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = func(http.ResponseWriter, *http.Request) { runtime.Goexit() }
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = func(http.ResponseWriter, *http.Request) { runtime.Goexit() }
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.handler.ServeHTTP(httptest.NewRecorder(), keyed("k1", `{"skuId":1}`))
+		s.Handler.ServeHTTP(httptest.NewRecorder(), guardtest.Keyed("k1", `{"skuId":1}`))
 	}()
 	<-ended
-	wantProblem(t, s.post(), http.StatusConflict, "outcome-unknown")
+	guardtest.WantProblem(t, s.Post(), http.StatusConflict, "outcome-unknown")
 }
 
 // Each store call fails in each mode, and the store recovers after the
@@ -322,50 +323,50 @@ func TestGoexitLeavesNoKeyInProgress(t *testing.T) {
 func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 	slowly := func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(20 * time.Second) // longer than the lease
-		created(w, r)
+		guardtest.Created(w, r)
 	}
 	for _, c := range []struct {
 		call    string
 		handler http.HandlerFunc
-		faults  []fault
+		faults  []guardtest.Fault
 		first   string // first response, in the format of checkAnswer
 		retry   string // response immediately after the store recovers
 		later   string // response after the lease expires
 		runs    int64
 	}{
-		{"claim", created, []fault{dead, lost, silent}, "503 store-unavailable", order201, replay201, 1},
-		{"renew", slowly, []fault{dead, lost, silent}, order201, replay201, replay201, 1},
-		{"complete", created, []fault{dead}, order201, "409 in-progress", "409 outcome-unknown", 1},
-		{"complete", created, []fault{lost, silent}, order201, replay201, replay201, 1},
-		{"unknown", answers(500), []fault{dead}, "500", "409 in-progress", "409 outcome-unknown", 1},
-		{"unknown", answers(500), []fault{lost, silent}, "500", "409 outcome-unknown", "409 outcome-unknown", 1},
-		{"abandon", answers(429), []fault{dead}, "429", "409 in-progress", "409 outcome-unknown", 1},
-		{"abandon", answers(429), []fault{lost, silent}, "429", "429", "429", 3}, // the key is free each time
+		{"claim", guardtest.Created, []guardtest.Fault{guardtest.Dead, guardtest.Lost, guardtest.Silent}, "503 store-unavailable", order201, replay201, 1},
+		{"renew", slowly, []guardtest.Fault{guardtest.Dead, guardtest.Lost, guardtest.Silent}, order201, replay201, replay201, 1},
+		{"complete", guardtest.Created, []guardtest.Fault{guardtest.Dead}, order201, "409 in-progress", "409 outcome-unknown", 1},
+		{"complete", guardtest.Created, []guardtest.Fault{guardtest.Lost, guardtest.Silent}, order201, replay201, replay201, 1},
+		{"unknown", guardtest.Answers(500), []guardtest.Fault{guardtest.Dead}, "500", "409 in-progress", "409 outcome-unknown", 1},
+		{"unknown", guardtest.Answers(500), []guardtest.Fault{guardtest.Lost, guardtest.Silent}, "500", "409 outcome-unknown", "409 outcome-unknown", 1},
+		{"abandon", guardtest.Answers(429), []guardtest.Fault{guardtest.Dead}, "429", "409 in-progress", "409 outcome-unknown", 1},
+		{"abandon", guardtest.Answers(429), []guardtest.Fault{guardtest.Lost, guardtest.Silent}, "429", "429", "429", 3}, // the key is free each time
 	} {
 		for _, f := range c.faults {
 			t.Run(fmt.Sprint(c.call, f), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
-					s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-					s.create = c.handler
-					s.store.set(f, c.call)
+					s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+					s.Create = c.handler
+					s.Store.Set(f, c.call)
 					check := func(when, want string) {
 						t.Helper()
-						a := s.post()
+						a := s.Post()
 						checkAnswer(t, a, want)
 						if t.Failed() {
-							t.Fatalf("%s: %s", when, problemName(a))
+							t.Fatalf("%s: %s", when, guardtest.ProblemName(a))
 						}
 					}
 					check("first", c.first)
-					if s.store.called(c.call) == 0 {
+					if s.Store.Called(c.call) == 0 {
 						t.Fatal("the call was not made")
 					}
-					s.store.set(noFault, c.call)
+					s.Store.Set(guardtest.NoFault, c.call)
 					check("retry", c.retry)
 					time.Sleep(16 * time.Second)
 					check("later", c.later)
 					time.Sleep(time.Hour)
-					if runs := s.runs.Load(); runs != c.runs {
+					if runs := s.Runs.Load(); runs != c.runs {
 						t.Errorf("%d runs, want %d", runs, c.runs)
 					}
 				})
@@ -377,34 +378,34 @@ func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 // Authorization runs first, so a caller who has lost access cannot obtain a
 // replay.
 func TestReplayRequiresAuthorization(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	allowed := true
-	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := guardtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !allowed {
 			http.Error(w, "no", http.StatusForbidden)
 			return
 		}
-		s.handler.ServeHTTP(w, r)
+		s.Handler.ServeHTTP(w, r)
 	}), false)
-	isOrder(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), false)
+	guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), false)
 	allowed = false
-	if a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"); a.status != http.StatusForbidden {
-		t.Errorf("%d %s", a.status, a.body)
+	if a := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"); a.Status != http.StatusForbidden {
+		t.Errorf("%d %s", a.Status, a.Body)
 	}
 }
 
 func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
-	lock := newMemoryLock()
-	lock.released = make(chan string, 1)
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = answers(http.StatusTooManyRequests) // frees the key
-	h := submitOnceOn(t, lock, httpguard.SubmitConfig{}, s.handler)
+	lock := guardtest.NewMemoryLock()
+	lock.Released = make(chan string, 1)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = guardtest.Answers(http.StatusTooManyRequests) // frees the key
+	h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, s.Handler)
 	heap := func(round int) int {
 		for i := range 3000 {
 			body := fmt.Sprintf("[%d,%d]", round, i)
-			record(h, request("POST", "/orders", body))
-			await(t, lock.released)
-			record(h, keyed(fmt.Sprint(round, "-", i), body))
+			guardtest.Record(h, guardtest.Request("POST", "/orders", body))
+			guardtest.Await(t, lock.Released)
+			guardtest.Record(h, guardtest.Keyed(fmt.Sprint(round, "-", i), body))
 		}
 		runtime.GC()
 		var m runtime.MemStats
@@ -415,23 +416,23 @@ func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
 	if grown := heap(2) - before; grown > 300<<10 {
 		t.Errorf("memory has grown by %d bytes in 6000 requests", grown)
 	}
-	if keys := lock.keys(); len(keys) > 0 {
+	if keys := lock.Keys(); len(keys) > 0 {
 		t.Errorf("%d keys are held", len(keys))
 	}
 }
 
 func TestRunAgainRepeatsOnlyInterruptedRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: idempotency.RunAgain})
-		s.claimAsCrashedOwner(time.Second)
-		wantProblem(t, s.post(), http.StatusConflict, "in-progress")
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: idempotency.RunAgain})
+		s.ClaimAsCrashedOwner(time.Second)
+		guardtest.WantProblem(t, s.Post(), http.StatusConflict, "in-progress")
 		time.Sleep(2 * time.Second)
-		s.create = answers(http.StatusBadGateway)
-		if a := s.post(); a.status != http.StatusBadGateway {
-			t.Errorf("got status %d after the lease, want the handler's 502", a.status)
+		s.Create = guardtest.Answers(http.StatusBadGateway)
+		if a := s.Post(); a.Status != http.StatusBadGateway {
+			t.Errorf("got status %d after the lease, want the handler's 502", a.Status)
 		}
-		s.create = created
-		isOrder(t, s.post(), false)
-		isOrder(t, s.post(), true)
+		s.Create = guardtest.Created
+		guardtest.IsOrder(t, s.Post(), false)
+		guardtest.IsOrder(t, s.Post(), true)
 	})
 }

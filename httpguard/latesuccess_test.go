@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -34,15 +35,15 @@ func TestLateSuccessDoesNotConfirmRepeatWithoutKey(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		repeat := idempotent(answers(500))
-		record(idempotent(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		repeat := idempotent(guardtest.Answers(500))
+		guardtest.Record(idempotent(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(5 * clickWindow)
-			if got := record(repeat, click()).status; got != 500 {
+			if got := guardtest.Record(repeat, guardtest.Click()).Status; got != 500 {
 				t.Errorf("the repeat: got %d, want 500", got)
 			}
 			w.WriteHeader(http.StatusCreated)
-		})), click())
-		if got := record(repeat, click()).status; got != http.StatusConflict {
+		})), guardtest.Click())
+		if got := guardtest.Record(repeat, guardtest.Click()).Status; got != http.StatusConflict {
 			t.Errorf("a duplicate of the repeat: got %d, want 409", got)
 		}
 	})
@@ -55,20 +56,20 @@ func TestOnlyLateSuccessResolvesUnknownOutcome(t *testing.T) {
 		resolves bool
 	}{{201, 0, true}, {303, 0, true}, {402, httpguard.Final, true}, {400, 0, false}, {409, 0, false}, {500, 0, false}} {
 		bubble.Test(t, func(t *testing.T) {
-			g := newGuard(t, unrenewedStore{memstore.New(clock.NewSkewed(1))}, idempotency.Config{Clock: clock.NewSkewed(1)})
-			retry := idempotentOn(t, g, httpguard.IdempotentConfig{}, answers(http.StatusTeapot))
-			first := record(idempotentOn(t, g, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			g := guardtest.NewGuard(t, unrenewedStore{memstore.New(clock.NewSkewed(1))}, idempotency.Config{Clock: clock.NewSkewed(1)})
+			retry := guardtest.IdempotentOn(t, g, httpguard.IdempotentConfig{}, guardtest.Answers(http.StatusTeapot))
+			first := guardtest.Record(guardtest.IdempotentOn(t, g, httpguard.IdempotentConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				time.Sleep(time.Minute)
-				wantProblem(t, record(retry, keyed("k", "{}")), http.StatusConflict, "outcome-unknown")
+				guardtest.WantProblem(t, guardtest.Record(retry, guardtest.Keyed("k", "{}")), http.StatusConflict, "outcome-unknown")
 				httpguard.RunOf(r.Context()).Means(c.means)
 				w.WriteHeader(c.status)
-			})), keyed("k", "{}"))
-			last := record(retry, keyed("k", "{}"))
+			})), guardtest.Keyed("k", "{}"))
+			last := guardtest.Record(retry, guardtest.Keyed("k", "{}"))
 			if !c.resolves {
-				wantProblem(t, last, http.StatusConflict, "outcome-unknown")
+				guardtest.WantProblem(t, last, http.StatusConflict, "outcome-unknown")
 			}
-			if first.status != c.status || c.resolves && last.status != c.status {
-				t.Errorf("%+v: got status %d, and then %d", c, first.status, last.status)
+			if first.Status != c.status || c.resolves && last.Status != c.status {
+				t.Errorf("%+v: got status %d, and then %d", c, first.Status, last.Status)
 			}
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -55,11 +56,11 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 
 func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	servers, locker := quorumOf(t)
-	o := newOrder()
-	s := serve(t, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, RequireLock: true}, o), false)
-	first := make(chan answer, 1)
-	go func() { first <- send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
-	await(t, o.begun)
+	o := guardtest.NewOrder()
+	s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, RequireLock: true}, o), false)
+	first := make(chan guardtest.Answer, 1)
+	go func() { first <- guardtest.Send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
+	guardtest.Await(t, o.Begun)
 
 	const key = "submit:u1:POST:/orders:a8ab397176bbd8ce"
 	holding := 0 // the third node may not have received the command yet
@@ -77,14 +78,14 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	if holding < 2 {
 		t.Errorf("%d of 3 nodes hold %s", holding, key)
 	}
-	again := send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`)
-	wantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
-	if after, _ := strconv.Atoi(again.header.Get("Retry-After")); after < 1 || after > int(serverTTL.Seconds()) {
-		t.Errorf("Retry-After %q, want 1s to %v", again.header.Get("Retry-After"), serverTTL)
+	again := guardtest.Send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`)
+	guardtest.WantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
+	if after, _ := strconv.Atoi(again.Header.Get("Retry-After")); after < 1 || after > int(serverTTL.Seconds()) {
+		t.Errorf("Retry-After %q, want 1s to %v", again.Header.Get("Retry-After"), serverTTL)
 	}
-	close(o.end)
-	if a := await(t, first); a.status != http.StatusCreated {
-		t.Errorf("first: %d %s", a.status, a.body)
+	close(o.End)
+	if a := guardtest.Await(t, first); a.Status != http.StatusCreated {
+		t.Errorf("first: %d %s", a.Status, a.Body)
 	}
 	// Acquire waits for the release, which occurs well before the TTL expires.
 	ctx, cancel := context.WithTimeout(t.Context(), serverTTL/2)
@@ -99,11 +100,11 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 // A held lock and an unavailable lock produce different responses.
 func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 	servers, locker := quorumOf(t)
-	o := newOrder()
-	close(o.end)
+	o := guardtest.NewOrder()
+	close(o.End)
 	var last error
 	decided := func(_ *http.Request, _ httpguard.Decision, err error) { last = err }
-	h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Decided: decided}, o)
+	h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Decided: decided}, o)
 	const key = "submit:u1:POST:/orders:44136fa355b3678a"
 	steal := func(server *redisproc.Server) {
 		t.Helper()
@@ -116,10 +117,10 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 
 	steal(servers[0])
 	steal(servers[1])
-	held := record(h, request("POST", "/orders", ""))
-	wantProblem(t, held, http.StatusTooManyRequests, "submitted-twice")
-	if after, _ := strconv.Atoi(held.header.Get("Retry-After")); after < 10 || after > 60 {
-		t.Errorf("Retry-After %q, want 10 to 60", held.header.Get("Retry-After"))
+	held := guardtest.Record(h, guardtest.Request("POST", "/orders", ""))
+	guardtest.WantProblem(t, held, http.StatusTooManyRequests, "submitted-twice")
+	if after, _ := strconv.Atoi(held.Header.Get("Retry-After")); after < 10 || after > 60 {
+		t.Errorf("Retry-After %q, want 10 to 60", held.Header.Get("Retry-After"))
 	}
 	if !errors.Is(last, redlock.ErrHeld) {
 		t.Errorf("two of three stolen: %v", last)
@@ -131,7 +132,7 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantProblem(t, record(h, request("POST", "/orders", "")), http.StatusServiceUnavailable, "guard-unavailable")
+	guardtest.WantProblem(t, guardtest.Record(h, guardtest.Request("POST", "/orders", "")), http.StatusServiceUnavailable, "guard-unavailable")
 	if !errors.Is(last, redlock.ErrNoQuorum) {
 		t.Errorf("one stolen, two dead: %v", last)
 	}
@@ -169,20 +170,20 @@ func TestOnlyBestEffortProceedsWithoutQuorum(t *testing.T) {
 			}
 			var decision httpguard.Decision
 			var cause error
-			h := submitOnceOn(t, lock, httpguard.SubmitConfig{
+			h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{
 				TTL: serverTTL, RequireLock: c.requireLock,
 				Decided: func(_ *http.Request, d httpguard.Decision, err error) { decision, cause = d, err },
-			}, http.HandlerFunc(created))
+			}, http.HandlerFunc(guardtest.Created))
 			submit := func(path string, want httpguard.Decision) {
 				t.Helper()
-				got := record(h, request("POST", path, "{}"))
+				got := guardtest.Record(h, guardtest.Request("POST", path, "{}"))
 				if decision != want || errors.Is(cause, redlock.ErrNoQuorum) == (want == httpguard.Admitted) {
 					t.Errorf("%s: got %v because of %v, want %v", path, decision, cause, want)
 				}
 				if want == httpguard.Unavailable {
-					wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
+					guardtest.WantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
 				} else {
-					isOrder(t, got, false)
+					guardtest.IsOrder(t, got, false)
 				}
 			}
 			submit("/quarantine", c.inQuarantine)
@@ -196,7 +197,7 @@ func TestOnlyBestEffortProceedsWithoutQuorum(t *testing.T) {
 
 func TestQuorumRejectsUnsupportedTTL(t *testing.T) {
 	_, locker := quorumOf(t)
-	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: userHeader, TTL: time.Hour})
+	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: guardtest.UserHeader, TTL: time.Hour})
 	if !errors.Is(err, redlock.ErrInvalid) {
 		t.Errorf("TTL above MaxTTL: %v", err)
 	}
@@ -207,7 +208,7 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 	servers, _ := quorumOf(t)
 	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
 		var runs atomic.Int64
-		var told decisions
+		var told guardtest.Decisions
 		end := make(chan struct{})
 		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { runs.Add(1); <-end })
 		var instances []http.Handler
@@ -228,17 +229,17 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer locker.Close(context.Background())
-			instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Renew: true, Decided: told.count}, handler))
+			instances = append(instances, guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: serverTTL, Renew: true, Decided: told.Count}, handler))
 		}
 		answered := make(chan int, 200)
 		for n := range 200 {
-			go func() { answered <- status(instances[n%3]) }()
+			go func() { answered <- guardtest.Status(instances[n%3]) }()
 		}
 		for range 199 {
-			await(t, answered)
+			guardtest.Await(t, answered)
 		}
 		close(end)
-		await(t, answered)
+		guardtest.Await(t, answered)
 		if runs.Load() != 1 {
 			t.Errorf("round trip %v: %d runs, %d admitted, %d bypassed", roundTrip, runs.Load(), told[httpguard.Admitted].Load(), told[httpguard.Bypassed].Load())
 		}

@@ -13,17 +13,25 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
+// The tests state these limits themselves, so that they notice a change.
+const (
+	outageThreshold = 500 * time.Millisecond // how long Quorum retries without a quorum
+	minAttempt      = 100 * time.Millisecond // how long its last retry may take
+	hungAttempt     = time.Millisecond       // how long it waits for nodes that are known to hang
+)
+
 // The lease is released at the end of the window and is not reported as lost.
 func TestWindowOnTheQuorumLock(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var lost, released atomic.Int64
-		locker := lockerOn(t, newMemoryNodes(), &redlock.Trace{
+		locker := guardtest.LockerOn(t, guardtest.NewMemoryNodes(), &redlock.Trace{
 			Lost: func(redlock.LostEvent) { lost.Add(1) },
 			Released: func(e redlock.ReleaseEvent) {
 				if e.Err != nil {
@@ -32,18 +40,18 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 				released.Add(1)
 			},
 		})
-		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, slow(100*time.Millisecond))
-		if got := status(h); got != http.StatusOK {
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, guardtest.Slow(100*time.Millisecond))
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Fatalf("first: %d", got)
 		}
 		time.Sleep(4800 * time.Millisecond)
-		again := record(h, request("POST", "/orders", "{}"))
-		wantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
-		if after := again.header.Get("Retry-After"); after != "1" {
+		again := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
+		guardtest.WantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
+		if after := again.Header.Get("Retry-After"); after != "1" {
 			t.Errorf("Retry-After %q, 100ms before the end", after)
 		}
 		time.Sleep(110 * time.Millisecond)
-		if got := status(h); got != http.StatusOK {
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Errorf("after the window: %d", got)
 		}
 		time.Sleep(10 * time.Second)
@@ -58,20 +66,20 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
-			locker := lockerOn(t, newMemoryNodes(), nil)
-			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: defaultTTL, Renew: renewed}, slow(8*time.Second))
+			locker := guardtest.LockerOn(t, guardtest.NewMemoryNodes(), nil)
+			h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{TTL: guardtest.DefaultTTL, Renew: renewed}, guardtest.Slow(8*time.Second))
 			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
-			go status(h)
+			go guardtest.Status(h)
 			time.Sleep(4900 * time.Millisecond)
-			if got := status(h); got != http.StatusTooManyRequests {
+			if got := guardtest.Status(h); got != http.StatusTooManyRequests {
 				t.Errorf("renewed %t, within the TTL: %d", renewed, got)
 			}
 			time.Sleep(200 * time.Millisecond)
-			if got := status(h); got != want {
+			if got := guardtest.Status(h); got != want {
 				t.Errorf("renewed %t, after the TTL: %d, want %d", renewed, got, want)
 			}
 			time.Sleep(time.Minute)
-			if got := status(h); got != http.StatusOK {
+			if got := guardtest.Status(h); got != http.StatusOK {
 				t.Errorf("renewed %t, after the handler: %d", renewed, got)
 			}
 		})
@@ -82,12 +90,12 @@ func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 // submission would never be processed.
 func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()
-		locker := lockerOn(t, nodes, nil)
+		nodes := guardtest.NewMemoryNodes()
+		locker := guardtest.LockerOn(t, nodes, nil)
 		for i, n := range nodes[:2] {
 			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
 		}
-		if got := status(submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
+		if got := guardtest.Status(guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, guardtest.Slow(0))); got != http.StatusOK {
 			t.Errorf("got %d, want 200 because no other client holds a quorum", got)
 		}
 	})
@@ -96,19 +104,19 @@ func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 // A brief stall of the nodes or of this process is not treated as an outage.
 func TestQuorumToleratesBriefStall(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()
+		nodes := guardtest.NewMemoryNodes()
 		var instances []http.Handler
 		for range 2 {
-			locker := lockerOn(t, nodes, nil)
-			instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true}, slow(3*time.Second)))
+			locker := guardtest.LockerOn(t, nodes, nil)
+			instances = append(instances, guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true}, guardtest.Slow(3*time.Second)))
 		}
 		first := make(chan int)
-		go func() { first <- status(instances[0]) }()
+		go func() { first <- guardtest.Status(instances[0]) }()
 		time.Sleep(time.Second)
 		for _, n := range nodes {
 			time.AfterFunc(400*time.Millisecond, n.Stop())
 		}
-		if got := status(instances[1]); got != http.StatusTooManyRequests {
+		if got := guardtest.Status(instances[1]); got != http.StatusTooManyRequests {
 			t.Errorf("concurrent duplicate: got %d, want 429", got)
 		}
 		if got := <-first; got != http.StatusOK {
@@ -120,8 +128,8 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 // A limit that is shorter than a round trip would let every duplicate pass as in an outage.
 func TestQuorumIgnoresMaxWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()
-		locker := httpguard.Quorum(lockerOn(t, nodes, nil).WithMaxWait(time.Millisecond))
+		nodes := guardtest.NewMemoryNodes()
+		locker := httpguard.Quorum(guardtest.LockerOn(t, nodes, nil).WithMaxWait(time.Millisecond))
 		for _, n := range nodes {
 			n.Set(func(b *nodetest.Behaviour) { b.Late = 5 * time.Millisecond })
 		}
@@ -134,14 +142,14 @@ func TestQuorumIgnoresMaxWait(t *testing.T) {
 // Once an outage is detected, requests fail fast until the quorum returns.
 func TestQuorumFailsFastDuringOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()
-		locker := lockerOn(t, nodes, nil)
+		nodes := guardtest.NewMemoryNodes()
+		locker := guardtest.LockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
-		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, guardtest.Slow(0))
 		waits := func(want int, least, most time.Duration) {
 			t.Helper()
 			begun := time.Now()
-			if got := status(h); got != want || time.Since(begun) < least || time.Since(begun) > most {
+			if got := guardtest.Status(h); got != want || time.Since(begun) < least || time.Since(begun) > most {
 				t.Errorf("%d after %v, want %d after %v to %v", got, time.Since(begun), want, least, most)
 			}
 		}
@@ -170,10 +178,10 @@ func TestSubmitOnceLeavesNoKeysOnFencedLocker(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer locker.Close(context.Background())
-		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Renew: true}, slow(2*defaultTTL))
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Renew: true}, guardtest.Slow(2*guardtest.DefaultTTL))
 		for i := range 10 {
-			if got := record(h, request("POST", "/orders", fmt.Sprint(i))); got.status >= 300 {
-				t.Fatalf("got status %d: %s", got.status, got.body)
+			if got := guardtest.Record(h, guardtest.Request("POST", "/orders", fmt.Sprint(i))); got.Status >= 300 {
+				t.Fatalf("got status %d: %s", got.Status, got.Body)
 			}
 		}
 		synctest.Wait()
@@ -189,7 +197,7 @@ func TestWindowIgnoresNotice(t *testing.T) {
 			Notice: 5 * time.Second,
 			Trace:  &redlock.Trace{Lost: func(e redlock.LostEvent) { t.Error(e.Err) }},
 		})
-		if got := status(submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, slow(time.Second))); got != http.StatusOK {
+		if got := guardtest.Status(guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true, RequireLock: true}, guardtest.Slow(time.Second))); got != http.StatusOK {
 			t.Errorf("status %d", got)
 		}
 		time.Sleep(10 * time.Second)
@@ -216,21 +224,21 @@ func postWithin(h http.Handler, deadline time.Duration) (status int, took time.D
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()
 	begun := time.Now()
-	got := record(h, request("POST", "/orders", rand.Text()).WithContext(ctx))
-	return got.status, time.Since(begun)
+	got := guardtest.Record(h, guardtest.Request("POST", "/orders", rand.Text()).WithContext(ctx))
+	return got.Status, time.Since(begun)
 }
 
 // The default NodeTimeout grows with the TTL, and is longer for one node.
 func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 	for _, count := range []int{1, 3} {
-		for _, ttl := range []time.Duration{2 * time.Second, defaultTTL, 8 * time.Second, 20 * time.Second} {
+		for _, ttl := range []time.Duration{2 * time.Second, guardtest.DefaultTTL, 8 * time.Second, 20 * time.Second} {
 			t.Run(fmt.Sprintf("nodes=%d,TTL=%v", count, ttl), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
-					nodes := newMemoryNodes()[:count]
+					nodes := guardtest.NewMemoryNodes()[:count]
 					var decision httpguard.Decision
 					var cause error
 					decided := func(_ *http.Request, d httpguard.Decision, err error) { decision, cause = d, err }
-					h := submitOnceOn(t, httpguard.Quorum(bestEffortLockerOn(t, nodes)), httpguard.SubmitConfig{TTL: ttl, Decided: decided}, slow(0))
+					h := guardtest.SubmitOnceOn(t, httpguard.Quorum(bestEffortLockerOn(t, nodes)), httpguard.SubmitConfig{TTL: ttl, Decided: decided}, guardtest.Slow(0))
 					time.Sleep(time.Second)
 					var resume []func()
 					for _, n := range nodes {
@@ -260,15 +268,15 @@ func TestHangDelaysOnlyFirstRequest(t *testing.T) {
 
 func TestLocalDuplicateIsRejectedDuringHang(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()[:1]
-		h := submitOnceOn(t, httpguard.Quorum(lockerOn(t, nodes, nil)), httpguard.SubmitConfig{Window: true}, slow(0))
-		if got := status(h); got != http.StatusOK {
+		nodes := guardtest.NewMemoryNodes()[:1]
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(guardtest.LockerOn(t, nodes, nil)), httpguard.SubmitConfig{Window: true}, guardtest.Slow(0))
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Fatalf("first: %d", got)
 		}
 		defer nodes[0].Stop()()
 		for _, limit := range []time.Duration{outageThreshold, hungAttempt} {
 			begun := time.Now()
-			if got := status(h); got != http.StatusTooManyRequests || time.Since(begun) > limit {
+			if got := guardtest.Status(h); got != http.StatusTooManyRequests || time.Since(begun) > limit {
 				t.Errorf("status %d after %v, want 429 within %v", got, time.Since(begun), limit)
 			}
 			postWithin(h, time.Second)
@@ -289,7 +297,7 @@ func TestQuorumWaitsForSlowNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer locker.Close(context.Background())
-			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, slow(0))
+			h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true}, guardtest.Slow(0))
 			time.Sleep(time.Second)
 			resume := node.Stop()
 			if got, _ := postWithin(h, time.Minute); got != http.StatusServiceUnavailable {

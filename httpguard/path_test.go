@@ -12,26 +12,10 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
-
-// mounted serves h as it is, and behind StripPrefix under /orders and /shipments.
-func mounted(h http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("/", h)
-	for _, prefix := range []string{"/orders", "/shipments"} {
-		mux.Handle(prefix+"/", http.StripPrefix(prefix, h))
-	}
-	return mux
-}
-
-// postTo posts to target with key k1, through the mounts of s.
-func (s *service) postTo(target string) answer {
-	r := request("POST", target, "{}")
-	r.Header.Set("Idempotency-Key", "k1")
-	return record(mounted(s.handler), r)
-}
 
 func oneOperation(*http.Request) string { return "cancel" }
 
@@ -52,72 +36,72 @@ func TestKeyMatchesOnlyThePathThatWasSent(t *testing.T) {
 			{"/orders/7/cancel", "/shipments/7/cancel"}, {"/7/cancel", "/orders/7/cancel"}, {"/orders/7/cancel", "/7/cancel"},
 		} {
 			t.Run(name+paths[0]+paths[1], func(t *testing.T) {
-				s := newService(t, cfg, idempotency.Config{})
-				isOrder(t, s.postTo(paths[0]), false)
-				wantProblem(t, s.postTo(paths[1]), http.StatusUnprocessableEntity, "mismatch")
-				isOrder(t, s.postTo(paths[0]), true)
+				s := guardtest.NewService(t, cfg, idempotency.Config{})
+				guardtest.IsOrder(t, s.PostTo(paths[0]), false)
+				guardtest.WantProblem(t, s.PostTo(paths[1]), http.StatusUnprocessableEntity, "mismatch")
+				guardtest.IsOrder(t, s.PostTo(paths[0]), true)
 			})
 		}
 	}
 }
 
 func TestStrippedPathsDifferOnRealServer(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
 		for _, aliases := range []bool{false, true} {
-			s := newService(t, httpguard.IdempotentConfig{KeylessWindow: time.Hour, PathAliases: aliases}, idempotency.Config{})
-			server := serve(t, mounted(s.handler), http2)
-			isOrder(t, send(t, server, "POST", "/orders/7/cancel", "{}"), false)
-			isOrder(t, send(t, server, "POST", "/shipments/7/cancel", "{}"), aliases)
-			isOrder(t, send(t, server, "POST", "/shipments/7/cancel", "{}"), true)
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{KeylessWindow: time.Hour, PathAliases: aliases}, idempotency.Config{})
+			server := guardtest.Serve(t, guardtest.Mounted(s.Handler), http2)
+			guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/orders/7/cancel", "{}"), false)
+			guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/shipments/7/cancel", "{}"), aliases)
+			guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/shipments/7/cancel", "{}"), true)
 
-			isOrder(t, send(t, server, "POST", "/orders/7/cancel", "{}", "Idempotency-Key", "k1"), false)
-			second := send(t, server, "POST", "/shipments/7/cancel", "{}", "Idempotency-Key", "k1")
+			guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/orders/7/cancel", "{}", "Idempotency-Key", "k1"), false)
+			second := guardtest.Send(t, server, "POST", "/shipments/7/cancel", "{}", "Idempotency-Key", "k1")
 			if aliases {
-				isOrder(t, second, true)
+				guardtest.IsOrder(t, second, true)
 			} else {
-				wantProblem(t, second, http.StatusUnprocessableEntity, "mismatch")
+				guardtest.WantProblem(t, second, http.StatusUnprocessableEntity, "mismatch")
 			}
 		}
 	})
 }
 
 func TestPathAliasesApplyToExistingRecords(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	isOrder(t, s.postTo("/orders/7/cancel"), false)
-	s.handler = idempotentOn(t, s.guard, httpguard.IdempotentConfig{PathAliases: true}, s.create)
-	isOrder(t, s.postTo("/shipments/7/cancel"), true)
-	isOrder(t, s.postTo("/shipments/8/cancel"), false)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), false)
+	s.Handler = guardtest.IdempotentOn(t, s.Guard, httpguard.IdempotentConfig{PathAliases: true}, s.Create)
+	guardtest.IsOrder(t, s.PostTo("/shipments/7/cancel"), true)
+	guardtest.IsOrder(t, s.PostTo("/shipments/8/cancel"), false)
 }
 
 func TestSpellingsOfOnePathMatch(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{Operation: oneOperation, Fingerprint: bodyOnly}, idempotency.Config{})
-	isOrder(t, s.postTo("/orders/%C3%A9/a"), false)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{Operation: oneOperation, Fingerprint: bodyOnly}, idempotency.Config{})
+	guardtest.IsOrder(t, s.PostTo("/orders/%C3%A9/a"), false)
 	for _, target := range []string{"/orders/%c3%a9/%61", "/orders/é/a", "http://shop.test/orders/%C3%A9/a", "/orders/%C3%A9/a?b"} {
-		isOrder(t, s.postTo(target), true)
+		guardtest.IsOrder(t, s.PostTo(target), true)
 	}
 	for _, target := range []string{"/orders/%C3%A9%2Fa", "/orders/%C3%A9/a/", "/orders/%C3%A9/b"} {
-		wantProblem(t, s.postTo(target), http.StatusUnprocessableEntity, "mismatch")
+		guardtest.WantProblem(t, s.PostTo(target), http.StatusUnprocessableEntity, "mismatch")
 	}
 }
 
 func TestRequestWithoutRequestURIHasPathOfURL(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{Operation: oneOperation, Fingerprint: bodyOnly}, idempotency.Config{})
-	post := func(path string) answer {
-		r := keyed("k1", "{}")
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{Operation: oneOperation, Fingerprint: bodyOnly}, idempotency.Config{})
+	post := func(path string) guardtest.Answer {
+		r := guardtest.Keyed("k1", "{}")
 		r.RequestURI, r.URL.Path = "", path
-		return record(s.handler, r)
+		return guardtest.Record(s.Handler, r)
 	}
-	isOrder(t, post("/a"), false)
-	isOrder(t, s.postTo("/a"), true)
-	wantProblem(t, post("/b"), http.StatusUnprocessableEntity, "mismatch")
+	guardtest.IsOrder(t, post("/a"), false)
+	guardtest.IsOrder(t, s.PostTo("/a"), true)
+	guardtest.WantProblem(t, post("/b"), http.StatusUnprocessableEntity, "mismatch")
 }
 
 func TestTombstoneMatchesOnlyItsPath(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{MaxResponse: 20}, idempotency.Config{})
-	s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("x", 100)) }
-	s.postTo("/orders/7/cancel")
-	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
-	wantProblem(t, s.postTo("/orders/7/cancel"), http.StatusConflict, "replay-unavailable")
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{MaxResponse: 20}, idempotency.Config{})
+	s.Create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("x", 100)) }
+	s.PostTo("/orders/7/cancel")
+	guardtest.WantProblem(t, s.PostTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+	guardtest.WantProblem(t, s.PostTo("/orders/7/cancel"), http.StatusConflict, "replay-unavailable")
 }
 
 func TestPathDoesNotCountTowardMaxResponse(t *testing.T) {
@@ -125,55 +109,57 @@ func TestPathDoesNotCountTowardMaxResponse(t *testing.T) {
 		Status: http.StatusCreated, Header: http.Header{"Content-Type": {"application/json"}, "Location": {"/orders/o1"}},
 		Body: []byte(`{"orderId":"o1"}`),
 	}.Result().Response)
-	s := newService(t, httpguard.IdempotentConfig{MaxResponse: int64(size)}, idempotency.Config{MaxResponse: size})
-	isOrder(t, s.postTo("/orders/7/cancel"), false)
-	isOrder(t, s.postTo("/orders/7/cancel"), true)
-	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{MaxResponse: int64(size)}, idempotency.Config{MaxResponse: size})
+	guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), false)
+	guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), true)
+	guardtest.WantProblem(t, s.PostTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
 }
 
 // CompleteTx stores what Execution.Completion returns.
 func TestResultThatHandlerStoresMatchesOnlyItsPath(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = func(w http.ResponseWriter, r *http.Request) {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = func(w http.ResponseWriter, r *http.Request) {
 		result := httpguard.Response{Status: http.StatusAccepted}.Result()
-		if _, err := s.store.Complete(r.Context(), httpguard.RunOf(r.Context()).Completion(result)); err != nil {
+		if _, err := s.Store.Complete(r.Context(), httpguard.RunOf(r.Context()).Completion(result)); err != nil {
 			t.Error(err)
 		}
 	}
-	s.postTo("/orders/7/cancel")
-	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
-	if a := s.postTo("/orders/7/cancel"); a.status != http.StatusAccepted {
-		t.Errorf("got %d, want the stored 202", a.status)
+	s.PostTo("/orders/7/cancel")
+	guardtest.WantProblem(t, s.PostTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+	if a := s.PostTo("/orders/7/cancel"); a.Status != http.StatusAccepted {
+		t.Errorf("got %d, want the stored 202", a.Status)
 	}
 }
 
 func TestReconciledResultMatchesOnlyPathOfItsRetry(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: happened})
-	s.create = answers(http.StatusBadGateway)
-	s.postTo("/orders/7/cancel")
-	isOrder(t, s.postTo("/orders/7/cancel"), true)
-	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{Reconciler: guardtest.Happened})
+	s.Create = guardtest.Answers(http.StatusBadGateway)
+	s.PostTo("/orders/7/cancel")
+	guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), true)
+	guardtest.WantProblem(t, s.PostTo("/shipments/7/cancel"), http.StatusUnprocessableEntity, "mismatch")
 }
 
 func TestOtherPathDuringExecution(t *testing.T) {
 	for wait, want := range map[time.Duration]string{0: "409 in-progress", time.Minute: "422 mismatch"} {
 		bubble.Test(t, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{Wait: wait, KeylessWindow: time.Minute}, idempotency.Config{})
-			s.create = func(w http.ResponseWriter, r *http.Request) {
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{Wait: wait, KeylessWindow: time.Minute}, idempotency.Config{})
+			s.Create = func(w http.ResponseWriter, r *http.Request) {
 				time.Sleep(2 * time.Second)
-				created(w, r)
+				guardtest.Created(w, r)
 			}
 			var all sync.WaitGroup
 			defer all.Wait()
-			all.Go(func() { isOrder(t, s.postTo("/orders/7/cancel"), false) })
+			all.Go(func() { guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), false) })
 			for _, path := range []string{"/orders/7/cancel", "/shipments/7/cancel"} {
-				all.Go(func() { isOrder(t, record(mounted(s.handler), request("POST", path, "{}")), false) })
+				all.Go(func() {
+					guardtest.IsOrder(t, guardtest.Record(guardtest.Mounted(s.Handler), guardtest.Request("POST", path, "{}")), false)
+				})
 			}
 			time.Sleep(time.Second)
 			if wait > 0 {
-				all.Go(func() { isOrder(t, s.postTo("/orders/7/cancel"), true) })
+				all.Go(func() { guardtest.IsOrder(t, s.PostTo("/orders/7/cancel"), true) })
 			}
-			if got := problemName(s.postTo("/shipments/7/cancel")); got != want {
+			if got := guardtest.ProblemName(s.PostTo("/shipments/7/cancel")); got != want {
 				t.Errorf("Wait %v: got %s, want %s", wait, got, want)
 			}
 		})
@@ -181,19 +167,19 @@ func TestOtherPathDuringExecution(t *testing.T) {
 }
 
 func TestOtherPathDoesNotRunAfterUnknownOutcome(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = answers(http.StatusBadGateway)
-	s.postTo("/orders/7/cancel")
-	wantProblem(t, s.postTo("/shipments/7/cancel"), http.StatusConflict, "outcome-unknown")
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = guardtest.Answers(http.StatusBadGateway)
+	s.PostTo("/orders/7/cancel")
+	guardtest.WantProblem(t, s.PostTo("/shipments/7/cancel"), http.StatusConflict, "outcome-unknown")
 }
 
 func TestKeylessRequestsDifferByWhatRewriteAdds(t *testing.T) {
 	cfg := httpguard.IdempotentConfig{KeylessWindow: time.Hour, Operation: oneOperation, Fingerprint: bodyOnly}
-	s := newService(t, cfg, idempotency.Config{})
+	s := guardtest.NewService(t, cfg, idempotency.Config{})
 	for _, tenant := range []string{"/a", "/b"} {
-		r := request("POST", "/orders", "{}")
+		r := guardtest.Request("POST", "/orders", "{}")
 		r.URL.Path = tenant + r.URL.Path
-		isOrder(t, record(s.handler, r), false)
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, r), false)
 	}
 }
 
@@ -204,12 +190,12 @@ func TestKeylessRecordKeepsItsNameUnlessPathWasRewritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, target := range []string{"/a?b", "/%61%2f", "/é", "//a/../b", "http://shop.test/a", "http://shop.test", "*"} {
-		s := newService(t, cfg, idempotency.Config{})
-		r := request("POST", target, "{}")
-		isOrder(t, record(s.handler, r), false)
+		s := guardtest.NewService(t, cfg, idempotency.Config{})
+		r := guardtest.Request("POST", target, "{}")
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, r), false)
 		sum := sha256.Sum256(fmt.Appendf(nil, "POST %s %s", r.URL.EscapedPath(), scheme.Sum([]byte("{}"))))
 		key := idempotency.Key{Operation: "cancel", Principal: "u1", Value: fmt.Sprintf("\x1fkeyless-%x", sum)}
-		if _, _, err := s.guard.Lookup(t.Context(), key); err != nil {
+		if _, _, err := s.Guard.Lookup(t.Context(), key); err != nil {
 			t.Errorf("%s: %v", target, err)
 		}
 	}

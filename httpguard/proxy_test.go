@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -23,7 +24,7 @@ func TestReverseProxyDoesNotResendOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var orders atomic.Int64
-			target := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			target := guardtest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				io.Copy(io.Discard, r.Body)
 				if orders.Add(1) == 2 {
 					panic(http.ErrAbortHandler)
@@ -41,14 +42,14 @@ func TestReverseProxyDoesNotResendOrder(t *testing.T) {
 					r.Out.Header.Del("Idempotency-Key")
 				}
 			}
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			s.create = proxy.ServeHTTP
-			front := serve(t, s.handler, false)
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s.Create = proxy.ServeHTTP
+			front := guardtest.Serve(t, s.Handler, false)
 
-			first := send(t, front, "POST", "/orders", c.body, "Idempotency-Key", "k1")
-			second := send(t, front, "POST", "/orders", c.body, "Idempotency-Key", "k2")
-			if first.status != http.StatusNoContent || second.status != http.StatusBadGateway || orders.Load() != 2 {
-				t.Errorf("got %d, %d and %d orders, want 204, 502 and 2 orders", first.status, second.status, orders.Load())
+			first := guardtest.Send(t, front, "POST", "/orders", c.body, "Idempotency-Key", "k1")
+			second := guardtest.Send(t, front, "POST", "/orders", c.body, "Idempotency-Key", "k2")
+			if first.Status != http.StatusNoContent || second.Status != http.StatusBadGateway || orders.Load() != 2 {
+				t.Errorf("got %d, %d and %d orders, want 204, 502 and 2 orders", first.Status, second.Status, orders.Load())
 			}
 		})
 	}

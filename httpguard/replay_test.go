@@ -9,14 +9,15 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 func TestReplayHasEncodingThatRetryAccepts(t *testing.T) {
 	const limit = 1000
 	plain := strings.Repeat("x", limit)
-	zipped := gzipped(t, plain, 9)
-	wrapped, _ := deflated(t, plain)
+	zipped := guardtest.Gzipped(t, plain, 9)
+	wrapped, _ := guardtest.Deflated(t, plain)
 	const same, decompressed, refused = "same", "decompressed", "refused"
 	for name, c := range map[string]struct {
 		coding, body string // gzip and zipped, if empty
@@ -37,8 +38,8 @@ func TestReplayHasEncodingThatRetryAccepts(t *testing.T) {
 		"any other":        {accept: []string{"*, gzip;q=0"}, want: decompressed},
 		"none":             {accept: []string{"identity, *;q=0"}, want: decompressed},
 		"deflate":          {coding: "deflate", body: wrapped, accept: []string{"gzip"}, want: decompressed},
-		"large":            {body: gzipped(t, plain+"x", 9), accept: []string{"identity"}, want: refused},
-		"large, accepted":  {body: gzipped(t, plain+"x", 9), accept: []string{"gzip"}, want: same},
+		"large":            {body: guardtest.Gzipped(t, plain+"x", 9), accept: []string{"identity"}, want: refused},
+		"large, accepted":  {body: guardtest.Gzipped(t, plain+"x", 9), accept: []string{"gzip"}, want: same},
 		"br":               {coding: "br", body: "?", vary: "Origin, Accept-Encoding", accept: []string{"gzip"}, want: refused},
 		"br, accepted":     {coding: "br", body: "?", vary: "Accept-Encoding", accept: []string{"br"}, want: same},
 		"br for everybody": {coding: "br", body: "?", accept: []string{"gzip"}, want: same},
@@ -47,8 +48,8 @@ func TestReplayHasEncodingThatRetryAccepts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			coding, body := cmp.Or(c.coding, "gzip"), cmp.Or(c.body, zipped)
-			s := newService(t, httpguard.IdempotentConfig{MaxResponse: limit}, idempotency.Config{})
-			s.create = func(w http.ResponseWriter, r *http.Request) {
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{MaxResponse: limit}, idempotency.Config{})
+			s.Create = func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Content-Encoding", coding)
 				w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 				w.Header().Set("ETag", `"1"`)
@@ -57,7 +58,7 @@ func TestReplayHasEncodingThatRetryAccepts(t *testing.T) {
 				w.WriteHeader(http.StatusCreated)
 				io.WriteString(w, body)
 			}
-			server := serve(t, s.handler, false)
+			server := guardtest.Serve(t, s.Handler, false)
 			server.Client().Transport.(*http.Transport).DisableCompression = true
 			check := func(accept []string, want string) {
 				t.Helper()
@@ -65,22 +66,22 @@ func TestReplayHasEncodingThatRetryAccepts(t *testing.T) {
 				for _, line := range accept {
 					header = append(header, "Accept-Encoding", line)
 				}
-				a := send(t, server, "POST", "/orders", "{}", header...)
-				got := [3]string{a.body, a.header.Get("Content-Encoding"), a.header.Get("ETag")}
+				a := guardtest.Send(t, server, "POST", "/orders", "{}", header...)
+				got := [3]string{a.Body, a.Header.Get("Content-Encoding"), a.Header.Get("ETag")}
 				responses := map[string][3]string{same: {body, coding, `"1"`}, decompressed: {plain}}
 				if want == refused {
-					wantProblem(t, a, http.StatusConflict, "replay-unavailable")
-				} else if a.status != http.StatusCreated || got != responses[want] {
-					t.Errorf("Accept-Encoding %q: got %d %q, want 201 %s", accept, a.status, got, want)
+					guardtest.WantProblem(t, a, http.StatusConflict, "replay-unavailable")
+				} else if a.Status != http.StatusCreated || got != responses[want] {
+					t.Errorf("Accept-Encoding %q: got %d %q, want 201 %s", accept, a.Status, got, want)
 				}
-				if a.header.Get("Location") != "/orders/o1" {
-					t.Errorf("Accept-Encoding %q: got %v, want Location", accept, a.header)
+				if a.Header.Get("Location") != "/orders/o1" {
+					t.Errorf("Accept-Encoding %q: got %v, want Location", accept, a.Header)
 				}
 			}
 			check([]string{coding}, same)
 			check(c.accept, c.want)
 			check([]string{coding}, same)
-			s.wantRuns(1)
+			s.WantRuns(1)
 		})
 	}
 }

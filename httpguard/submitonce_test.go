@@ -9,44 +9,44 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		lock, o := newMemoryLock(), newOrder()
-		lock.released = make(chan string, 9)
-		s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), http2)
-		first := make(chan answer, 1)
-		go func() { first <- send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
-		await(t, o.begun)
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
+		lock.Released = make(chan string, 9)
+		s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, o), http2)
+		first := make(chan guardtest.Answer, 1)
+		go func() { first <- guardtest.Send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
+		guardtest.Await(t, o.Begun)
 
-		second := send(t, s, "POST", "/orders", `{"count":2, "skuId":1}`)
-		wantProblem(t, second, http.StatusTooManyRequests, "submitted-twice")
-		if after := second.header.Get("Retry-After"); len(after) != 1 || after < "1" || after > "5" {
+		second := guardtest.Send(t, s, "POST", "/orders", `{"count":2, "skuId":1}`)
+		guardtest.WantProblem(t, second, http.StatusTooManyRequests, "submitted-twice")
+		if after := second.Header.Get("Retry-After"); len(after) != 1 || after < "1" || after > "5" {
 			t.Errorf("Retry-After %q, want 1 to 5", after)
 		}
-		if !strings.Contains(second.body, defaultMessage) {
-			t.Errorf("got body %s, want the default message", second.body)
+		if !strings.Contains(second.Body, guardtest.DefaultMessage) {
+			t.Errorf("got body %s, want the default message", second.Body)
 		}
 
-		close(o.end)
-		if a := await(t, first); a.status != http.StatusCreated {
-			t.Errorf("first: %d", a.status)
+		close(o.End)
+		if a := guardtest.Await(t, first); a.Status != http.StatusCreated {
+			t.Errorf("first: %d", a.Status)
 		}
-		await(t, lock.released)
-		if a := send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`); a.status != http.StatusCreated {
-			t.Errorf("third: %d %s", a.status, a.body)
+		guardtest.Await(t, lock.Released)
+		if a := guardtest.Send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`); a.Status != http.StatusCreated {
+			t.Errorf("third: %d %s", a.Status, a.Body)
 		}
-		if runs := o.runs.Load(); runs != 2 {
+		if runs := o.Runs.Load(); runs != 2 {
 			t.Errorf("%d runs, want 2", runs)
 		}
 	})
@@ -55,26 +55,26 @@ func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
 // The handler blocks until all 99 duplicates are rejected, so none can arrive
 // after the release.
 func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		var decided decisions
-		o := newOrder()
-		s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute, Decided: decided.count}, o), http2)
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		var decided guardtest.Decisions
+		o := guardtest.NewOrder()
+		s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute, Decided: decided.Count}, o), http2)
 		statuses := make(chan int, 100)
 		var all sync.WaitGroup
 		for range 100 {
-			all.Go(func() { statuses <- send(t, s, "POST", "/orders", `{"skuId":1}`).status })
+			all.Go(func() { statuses <- guardtest.Send(t, s, "POST", "/orders", `{"skuId":1}`).Status })
 		}
 		for range 99 {
-			if status := await(t, statuses); status != http.StatusTooManyRequests {
+			if status := guardtest.Await(t, statuses); status != http.StatusTooManyRequests {
 				t.Errorf("concurrent duplicate: got %d, want 429", status)
 			}
 		}
-		close(o.end)
+		close(o.End)
 		all.Wait()
-		if status := await(t, statuses); status != http.StatusCreated {
+		if status := guardtest.Await(t, statuses); status != http.StatusCreated {
 			t.Errorf("admitted request: got %d, want 201", status)
 		}
-		if runs := o.runs.Load(); runs != 1 {
+		if runs := o.Runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
 		if decided[httpguard.Admitted].Load() != 1 || decided[httpguard.Refused].Load() != 99 {
@@ -84,11 +84,11 @@ func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
 }
 
 func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
-	o := newOrder()
-	s := serve(t, submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute}, o), false)
+	o := guardtest.NewOrder()
+	s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{TTL: time.Minute}, o), false)
 	var inside sync.WaitGroup
 	defer inside.Wait()
-	defer close(o.end)
+	defer close(o.End)
 	for _, c := range []struct {
 		name, user, method, path, body string
 		refused                        bool
@@ -107,22 +107,22 @@ func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 		{"invalid JSON", "u1", "PATCH", "/loc/123", `{"a":`, false},
 		{"duplicate invalid JSON", "u1", "PATCH", "/loc/123", `{"a":`, true},
 	} {
-		answered := make(chan answer, 1)
+		answered := make(chan guardtest.Answer, 1)
 		inside.Go(func() {
-			a, err := trySend(context.WithoutCancel(t.Context()), s, c.method, c.path, strings.NewReader(c.body), "User", c.user)
+			a, err := guardtest.TrySend(context.WithoutCancel(t.Context()), s, c.method, c.path, strings.NewReader(c.body), "User", c.user)
 			if err != nil {
 				t.Error(err)
 			}
 			answered <- a
 		})
 		select {
-		case <-o.begun:
+		case <-o.Begun:
 			if c.refused {
 				t.Errorf("%s: handled", c.name)
 			}
 		case a := <-answered:
-			if !c.refused || a.status != http.StatusTooManyRequests {
-				t.Errorf("%s: %d %s", c.name, a.status, a.body)
+			if !c.refused || a.Status != http.StatusTooManyRequests {
+				t.Errorf("%s: %d %s", c.name, a.Status, a.Body)
 			}
 		}
 	}
@@ -133,17 +133,17 @@ func TestIntentExcludesVolatileData(t *testing.T) {
 		order, _, _ := bytes.Cut(body, []byte(" at "))
 		return order
 	}}
-	o := newOrder()
-	s := serve(t, submitOnceOn(t, newMemoryLock(), cfg, o), false)
-	handled := make(chan answer, 2)
-	go func() { handled <- send(t, s, "POST", "/orders", "one tea at 10:00:00.0") }()
-	await(t, o.begun)
-	wantProblem(t, send(t, s, "POST", "/orders", "one tea at 10:00:00.1"), http.StatusTooManyRequests, "submitted-twice")
-	go func() { handled <- send(t, s, "POST", "/orders", "two teas at 10:00:00.1") }()
-	await(t, o.begun)
-	close(o.end)
-	await(t, handled)
-	await(t, handled)
+	o := guardtest.NewOrder()
+	s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), cfg, o), false)
+	handled := make(chan guardtest.Answer, 2)
+	go func() { handled <- guardtest.Send(t, s, "POST", "/orders", "one tea at 10:00:00.0") }()
+	guardtest.Await(t, o.Begun)
+	guardtest.WantProblem(t, guardtest.Send(t, s, "POST", "/orders", "one tea at 10:00:00.1"), http.StatusTooManyRequests, "submitted-twice")
+	go func() { handled <- guardtest.Send(t, s, "POST", "/orders", "two teas at 10:00:00.1") }()
+	guardtest.Await(t, o.Begun)
+	close(o.End)
+	guardtest.Await(t, handled)
+	guardtest.Await(t, handled)
 }
 
 func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
@@ -155,14 +155,14 @@ func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
 		"streamed": func(w http.ResponseWriter, r *http.Request) { http.NewResponseController(w).Flush() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			lock := newMemoryLock()
-			lock.released = make(chan string, 1)
-			s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, handler), false)
+			lock := guardtest.NewMemoryLock()
+			lock.Released = make(chan string, 1)
+			s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, handler), false)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}")) // the goexit case never responds
-			await(t, lock.released)
-			if keys := lock.keys(); len(keys) > 0 {
+			go guardtest.TrySend(ctx, s, "POST", "/orders", strings.NewReader("{}")) // the goexit case never responds
+			guardtest.Await(t, lock.Released)
+			if keys := lock.Keys(); len(keys) > 0 {
 				t.Errorf("still held: %q", keys)
 			}
 		})
@@ -171,63 +171,58 @@ func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
 
 func TestSubmitOncePropagatesPanic(t *testing.T) {
 	boom := errors.New("boom")
-	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(boom) }))
+	h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(boom) }))
 	defer func() {
 		if got := recover(); got != boom {
 			t.Errorf("panicked with %v", got)
 		}
 	}()
-	h.ServeHTTP(httptest.NewRecorder(), request("POST", "/orders", "{}"))
+	h.ServeHTTP(httptest.NewRecorder(), guardtest.Request("POST", "/orders", "{}"))
 }
 
 func TestResponseDoesNotWaitForRelease(t *testing.T) {
-	lock := newMemoryLock()
-	lock.hold, lock.released = make(chan struct{}), make(chan string, 1)
-	s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})), false)
-	if a := send(t, s, "POST", "/orders", "{}"); a.status != http.StatusOK {
-		t.Errorf("%d", a.status)
+	lock := guardtest.NewMemoryLock()
+	lock.Hold, lock.Released = make(chan struct{}), make(chan string, 1)
+	s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})), false)
+	if a := guardtest.Send(t, s, "POST", "/orders", "{}"); a.Status != http.StatusOK {
+		t.Errorf("%d", a.Status)
 	}
-	if keys := lock.keys(); len(keys) != 1 {
+	if keys := lock.Keys(); len(keys) != 1 {
 		t.Errorf("got held keys %q, want one while Release is blocked", keys)
 	}
-	close(lock.hold)
-	await(t, lock.released)
+	close(lock.Hold)
+	guardtest.Await(t, lock.Released)
 }
 
 func TestLockIsReleasedAfterClientDisconnects(t *testing.T) {
-	lock, o := newMemoryLock(), newOrder()
-	lock.released = make(chan string, 1)
-	s := serve(t, submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), false)
+	lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
+	lock.Released = make(chan string, 1)
+	s := guardtest.Serve(t, guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, o), false)
 	ctx, cancel := context.WithCancel(t.Context())
-	go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}"))
-	await(t, o.begun)
+	go guardtest.TrySend(ctx, s, "POST", "/orders", strings.NewReader("{}"))
+	guardtest.Await(t, o.Begun)
 	cancel()
-	close(o.end)
-	await(t, lock.released)
+	close(o.End)
+	guardtest.Await(t, lock.Released)
 }
 
 func TestSubmitConfigIsChecked(t *testing.T) {
 	for want, cfg := range map[string]httpguard.SubmitConfig{
 		"Principal": {},
-		"TTL":       {Principal: userHeader, TTL: -1},
-		"TTL is 1h": {Principal: userHeader, TTL: time.Hour},
-		"MaxBody":   {Principal: userHeader, MaxBody: -1},
-		"Window":    {Principal: userHeader, Window: true, Renew: true},
-		"DocsURL":   {Principal: userHeader, DocsURL: "/docs#problems"},
+		"TTL":       {Principal: guardtest.UserHeader, TTL: -1},
+		"TTL is 1h": {Principal: guardtest.UserHeader, TTL: time.Hour},
+		"MaxBody":   {Principal: guardtest.UserHeader, MaxBody: -1},
+		"Window":    {Principal: guardtest.UserHeader, Window: true, Renew: true},
+		"DocsURL":   {Principal: guardtest.UserHeader, DocsURL: "/docs#problems"},
 	} {
-		if _, err := httpguard.SubmitOnce(newMemoryLock(), cfg); err == nil || !strings.Contains(err.Error(), "SubmitConfig."+want) {
+		if _, err := httpguard.SubmitOnce(guardtest.NewMemoryLock(), cfg); err == nil || !strings.Contains(err.Error(), "SubmitConfig."+want) {
 			t.Errorf("want an error about %s, got %v", want, err)
 		}
 	}
-	if _, err := httpguard.SubmitOnce(nil, httpguard.SubmitConfig{Principal: userHeader}); err == nil {
+	if _, err := httpguard.SubmitOnce(nil, httpguard.SubmitConfig{Principal: guardtest.UserHeader}); err == nil {
 		t.Error("without a locker: no error")
 	}
 }
-
-// decisions counts SubmitOnce decisions by kind.
-type decisions [httpguard.Abandoned + 1]atomic.Int64
-
-func (d *decisions) count(_ *http.Request, decision httpguard.Decision, _ error) { d[decision].Add(1) }
 
 func TestCustomLockerFailureCauses503(t *testing.T) {
 	for _, err := range []error{
@@ -235,24 +230,24 @@ func TestCustomLockerFailureCauses503(t *testing.T) {
 		context.DeadlineExceeded,
 	} {
 		t.Run(err.Error(), func(t *testing.T) {
-			lock, o := newMemoryLock(), newOrder()
-			lock.fails = err
-			close(o.end)
+			lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
+			lock.Fails = err
+			close(o.End)
 			var told []error
-			var decided decisions
+			var decided guardtest.Decisions
 			cfg := httpguard.SubmitConfig{Decided: func(r *http.Request, d httpguard.Decision, err error) {
-				decided.count(r, d, err)
+				decided.Count(r, d, err)
 				told = append(told, err)
 			}}
-			got := record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
-			wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
-			if got.header.Get("Retry-After") == "" || decided[httpguard.Unavailable].Load() != 1 {
-				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[httpguard.Unavailable].Load())
+			got := guardtest.Record(guardtest.SubmitOnceOn(t, lock, cfg, o), guardtest.Request("POST", "/orders", "{}"))
+			guardtest.WantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
+			if got.Header.Get("Retry-After") == "" || decided[httpguard.Unavailable].Load() != 1 {
+				t.Errorf("Retry-After %q, %d unavailable", got.Header.Get("Retry-After"), decided[httpguard.Unavailable].Load())
 			}
 			if len(told) != 1 || !errors.Is(told[0], err) {
 				t.Errorf("Decided received errors %v", told)
 			}
-			if runs := o.runs.Load(); runs != 0 {
+			if runs := o.Runs.Load(); runs != 0 {
 				t.Errorf("%d runs", runs)
 			}
 		})
@@ -262,67 +257,67 @@ func TestCustomLockerFailureCauses503(t *testing.T) {
 // Browsers cancel the first request of a double click. If it bypassed the lock,
 // both requests would run.
 func TestCanceledRequestDoesNotBypassLock(t *testing.T) {
-	var decided decisions
-	o := newOrder()
-	close(o.end)
-	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Decided: decided.count}, o)
+	var decided guardtest.Decisions
+	o := guardtest.NewOrder()
+	close(o.End)
+	h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{Decided: decided.Count}, o)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	record(h, request("POST", "/orders", "{}").WithContext(ctx))
-	if o.runs.Load() != 0 || decided[httpguard.Abandoned].Load() != 1 {
-		t.Errorf("%d runs, %d abandoned", o.runs.Load(), decided[httpguard.Abandoned].Load())
+	guardtest.Record(h, guardtest.Request("POST", "/orders", "{}").WithContext(ctx))
+	if o.Runs.Load() != 0 || decided[httpguard.Abandoned].Load() != 1 {
+		t.Errorf("%d runs, %d abandoned", o.Runs.Load(), decided[httpguard.Abandoned].Load())
 	}
 }
 
 func TestRequestsWithAKeyAreLeftToIdempotent(t *testing.T) {
-	lock, o := newMemoryLock(), newOrder()
-	lock.fails = redlock.ErrHeld
-	close(o.end)
-	keyed := request("POST", "/orders", "{}")
+	lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
+	lock.Fails = redlock.ErrHeld
+	close(o.End)
+	keyed := guardtest.Request("POST", "/orders", "{}")
 	keyed.Header.Set("Idempotency-Key", "k1")
-	if got := record(submitOnceOn(t, lock, httpguard.SubmitConfig{}, o), keyed); got.status != http.StatusCreated {
-		t.Errorf("%d, want it to pass", got.status)
+	if got := guardtest.Record(guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, o), keyed); got.Status != http.StatusCreated {
+		t.Errorf("%d, want it to pass", got.Status)
 	}
-	if got := record(submitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true}, o), keyed); got.status != http.StatusTooManyRequests {
-		t.Errorf("with Keyed: %d", got.status)
+	if got := guardtest.Record(guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true}, o), keyed); got.Status != http.StatusTooManyRequests {
+		t.Errorf("with Keyed: %d", got.Status)
 	}
 }
 
 func TestSafeMethodsPassThrough(t *testing.T) {
-	lock, o := newMemoryLock(), newOrder()
-	lock.fails = redlock.ErrHeld
-	close(o.end)
-	h := submitOnceOn(t, lock, httpguard.SubmitConfig{}, o)
+	lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
+	lock.Fails = redlock.ErrHeld
+	close(o.End)
+	h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, o)
 	for _, method := range []string{"GET", "HEAD", "OPTIONS", "TRACE"} {
-		if got := record(h, request(method, "/orders", "")); got.status != http.StatusCreated {
-			t.Errorf("%s: %d", method, got.status)
+		if got := guardtest.Record(h, guardtest.Request(method, "/orders", "")); got.Status != http.StatusCreated {
+			t.Errorf("%s: %d", method, got.Status)
 		}
 	}
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE", "LOCK"} {
-		if got := record(h, request(method, "/orders", "")); got.status != http.StatusTooManyRequests {
-			t.Errorf("%s: %d", method, got.status)
+		if got := guardtest.Record(h, guardtest.Request(method, "/orders", "")); got.Status != http.StatusTooManyRequests {
+			t.Errorf("%s: %d", method, got.Status)
 		}
 	}
 }
 
 func TestEmptyPrincipalIsRejected(t *testing.T) {
-	o := newOrder()
-	close(o.end)
-	h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
-	wantProblem(t, record(h, request("POST", "/orders", "{}")), http.StatusForbidden, "principal-missing")
-	if o.runs.Load() != 0 {
+	o := guardtest.NewOrder()
+	close(o.End)
+	h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
+	guardtest.WantProblem(t, guardtest.Record(h, guardtest.Request("POST", "/orders", "{}")), http.StatusForbidden, "principal-missing")
+	if o.Runs.Load() != 0 {
 		t.Error("the handler ran")
 	}
 }
 
 func TestDecidedPanicReleasesLock(t *testing.T) {
-	lock := newMemoryLock()
-	lock.released = make(chan string, 1)
-	h := submitOnceOn(t, lock, httpguard.SubmitConfig{Decided: func(*http.Request, httpguard.Decision, error) { panic("hook") }}, newOrder())
-	if _, panicked := recorded(h, request("POST", "/orders", "{}")); panicked != "hook" {
+	lock := guardtest.NewMemoryLock()
+	lock.Released = make(chan string, 1)
+	h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Decided: func(*http.Request, httpguard.Decision, error) { panic("hook") }}, guardtest.NewOrder())
+	if _, panicked := guardtest.Recorded(h, guardtest.Request("POST", "/orders", "{}")); panicked != "hook" {
 		t.Fatalf("panicked with %v", panicked)
 	}
-	await(t, lock.released)
+	guardtest.Await(t, lock.Released)
 }
 
 func TestLockExpiresUnlessRenewed(t *testing.T) {
@@ -338,10 +333,10 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 		{true, 8100 * time.Millisecond, 200},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{TTL: defaultTTL, Renew: c.renew}, slow(8*time.Second))
-			go status(h)
+			h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{TTL: guardtest.DefaultTTL, Renew: c.renew}, guardtest.Slow(8*time.Second))
+			go guardtest.Status(h)
 			time.Sleep(c.at)
-			if got := status(h); got != c.want {
+			if got := guardtest.Status(h); got != c.want {
 				t.Errorf("renewed %t, after %v: %d, want %d", c.renew, c.at, got, c.want)
 			}
 			time.Sleep(10 * time.Second)
@@ -353,10 +348,10 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 // 1.
 func TestWindowOutlastsResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		lock := newMemoryLock()
-		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Window: true}, slow(100*time.Millisecond))
+		lock := guardtest.NewMemoryLock()
+		h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Window: true}, guardtest.Slow(100*time.Millisecond))
 		begun := time.Now()
-		if got := status(h); got != 200 {
+		if got := guardtest.Status(h); got != 200 {
 			t.Fatalf("first: %d", got)
 		}
 		for at, want := range map[time.Duration]string{
@@ -364,19 +359,19 @@ func TestWindowOutlastsResponse(t *testing.T) {
 		} {
 			go func() {
 				time.Sleep(at - time.Since(begun))
-				got := record(h, request("POST", "/orders", "{}"))
-				wantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
-				if after := got.header.Get("Retry-After"); after != want {
+				got := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
+				guardtest.WantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
+				if after := got.Header.Get("Retry-After"); after != want {
 					t.Errorf("after %v: Retry-After %q, want %q", at, after, want)
 				}
 			}()
 		}
 		time.Sleep(5001*time.Millisecond - time.Since(begun))
 		synctest.Wait()
-		if keys := lock.keys(); len(keys) > 0 {
+		if keys := lock.Keys(); len(keys) > 0 {
 			t.Errorf("held after the window: %q", keys)
 		}
-		if got := status(h); got != 200 {
+		if got := guardtest.Status(h); got != 200 {
 			t.Errorf("after the window: %d", got)
 		}
 		synctest.Wait()
@@ -386,77 +381,77 @@ func TestWindowOutlastsResponse(t *testing.T) {
 // SubmitOnce stops concurrent duplicates but not a retry after a lost response.
 // An idempotency key stops both, and the retry receives the original response.
 func TestOnlyIdempotencyKeyStopsSequentialDuplicates(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	lock := newMemoryLock()
-	lock.released = make(chan string, 9)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	lock := guardtest.NewMemoryLock()
+	lock.Released = make(chan string, 9)
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", submitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute}, s.handler))
-	server := serve(t, mux, false)
+	mux.Handle("POST /orders", guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute}, s.Handler))
+	server := guardtest.Serve(t, mux, false)
 	loseAnswer := func(header ...string) {
-		send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // discard the response
+		guardtest.Send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // discard the response
 	}
 
 	loseAnswer()
-	await(t, lock.released)
+	guardtest.Await(t, lock.Released)
 	loseAnswer()
-	await(t, lock.released)
-	if runs := s.runs.Load(); runs != 2 {
+	guardtest.Await(t, lock.Released)
+	if runs := s.Runs.Load(); runs != 2 {
 		t.Errorf("without a key: got %d orders, want 2 because the first lock was released", runs)
 	}
 	loseAnswer("Idempotency-Key", "k1")
-	isOrder(t, send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k1"), true)
-	if runs := s.runs.Load(); runs != 3 {
+	guardtest.IsOrder(t, guardtest.Send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k1"), true)
+	if runs := s.Runs.Load(); runs != 3 {
 		t.Errorf("with a key: %d more orders, want 1", runs-2)
 	}
 
 	begun, end := make(chan struct{}), make(chan struct{})
-	s.create = func(w http.ResponseWriter, r *http.Request) {
+	s.Create = func(w http.ResponseWriter, r *http.Request) {
 		begun <- struct{}{}
 		<-end
-		created(w, r)
+		guardtest.Created(w, r)
 	}
-	done := make(chan answer)
+	done := make(chan guardtest.Answer)
 	for _, header := range [][]string{nil, {"Idempotency-Key", "k2"}} {
-		go func() { done <- send(t, server, "POST", "/orders", `{"skuId":1}`, header...) }()
-		await(t, begun)
+		go func() { done <- guardtest.Send(t, server, "POST", "/orders", `{"skuId":1}`, header...) }()
+		guardtest.Await(t, begun)
 	}
-	wantProblem(t, send(t, server, "POST", "/orders", `{"skuId":1}`), http.StatusTooManyRequests, "submitted-twice")
-	wantProblem(t, send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k2"), http.StatusConflict, "in-progress")
+	guardtest.WantProblem(t, guardtest.Send(t, server, "POST", "/orders", `{"skuId":1}`), http.StatusTooManyRequests, "submitted-twice")
+	guardtest.WantProblem(t, guardtest.Send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k2"), http.StatusConflict, "in-progress")
 	close(end)
-	isOrder(t, await(t, done), false)
-	isOrder(t, await(t, done), false)
+	guardtest.IsOrder(t, guardtest.Await(t, done), false)
+	guardtest.IsOrder(t, guardtest.Await(t, done), false)
 }
 
 // Each click of a double click generates a different key.
 func TestKeyedRejectsDuplicateWithDifferentKey(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	o := newOrder()
-	lock := newMemoryLock()
-	lock.released = make(chan string, 9)
-	s.create = submitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute, Keyed: true}, o).ServeHTTP
-	server := serve(t, s.handler, false)
-	first := make(chan answer, 1)
-	go func() { first <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") }()
-	await(t, o.begun)
-	wantProblem(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"), http.StatusTooManyRequests, "submitted-twice")
-	close(o.end)
-	await(t, first)
-	await(t, lock.released)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	o := guardtest.NewOrder()
+	lock := guardtest.NewMemoryLock()
+	lock.Released = make(chan string, 9)
+	s.Create = guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{TTL: time.Minute, Keyed: true}, o).ServeHTTP
+	server := guardtest.Serve(t, s.Handler, false)
+	first := make(chan guardtest.Answer, 1)
+	go func() { first <- guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") }()
+	guardtest.Await(t, o.Begun)
+	guardtest.WantProblem(t, guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"), http.StatusTooManyRequests, "submitted-twice")
+	close(o.End)
+	guardtest.Await(t, first)
+	guardtest.Await(t, lock.Released)
 	// 429 maps to NoEffect, so the key is free.
-	if a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"); a.status != http.StatusCreated {
-		t.Errorf("%d %s", a.status, a.body)
+	if a := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"); a.Status != http.StatusCreated {
+		t.Errorf("%d %s", a.Status, a.Body)
 	}
 }
 
 // If SubmitOnce rejects a request inside Idempotent, the idempotency key is
 // freed.
 func TestSubmitOnceRejectionFreesIdempotencyKey(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	lock := newMemoryLock()
-	inner := submitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(created))
-	s.create = inner.ServeHTTP
-	lock.fails = redlock.ErrNoQuorum
-	wantProblem(t, s.post(), http.StatusServiceUnavailable, "guard-unavailable")
-	lock.fails = nil
-	isOrder(t, s.post(), false)
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	lock := guardtest.NewMemoryLock()
+	inner := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(guardtest.Created))
+	s.Create = inner.ServeHTTP
+	lock.Fails = redlock.ErrNoQuorum
+	guardtest.WantProblem(t, s.Post(), http.StatusServiceUnavailable, "guard-unavailable")
+	lock.Fails = nil
+	guardtest.IsOrder(t, s.Post(), false)
 }

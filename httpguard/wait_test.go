@@ -6,57 +6,14 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
-
-// startRequest serves r in the background, and returns once it has finished or blocked.
-func startRequest(h http.Handler, r *http.Request) <-chan answer {
-	answered := make(chan answer, 1)
-	go func() {
-		a, _ := recorded(h, r)
-		answered <- a
-	}()
-	synctest.Wait()
-	return answered
-}
-
-func (s *service) startPost() <-chan answer {
-	return startRequest(s.handler, keyed("k1", `{"skuId":1}`))
-}
-
-// firstRunEnds makes the first execution call end after d. Later ones succeed at once.
-func (s *service) firstRunEnds(d time.Duration, end http.HandlerFunc) {
-	s.create = func(w http.ResponseWriter, r *http.Request) {
-		if s.runs.Load() > 1 {
-			created(w, r)
-			return
-		}
-		time.Sleep(d)
-		end(w, r)
-	}
-}
-
-func (s *service) wantRuns(want int64) {
-	s.t.Helper()
-	if got := s.runs.Load(); got != want {
-		s.t.Errorf("the handler ran %d times, want %d", got, want)
-	}
-}
-
-func (s *faultyStore) totalCalls() (n int) {
-	for _, call := range []string{"claim", "renew", "complete", "unknown", "abandon"} {
-		n += s.called(call)
-	}
-	return n
-}
-
-func panics(http.ResponseWriter, *http.Request) { panic("bug") }
 
 func TestWaitingDuplicatesRunOnlyAfterNoEffect(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -65,36 +22,36 @@ func TestWaitingDuplicatesRunOnlyAfterNoEffect(t *testing.T) {
 		status     int
 		runs       int64
 	}{
-		"success":           {created, nil, 201, 1},
-		"stored rejection":  {answers(402), nil, 402, 1},
-		"no effect":         {answers(429), nil, 201, 2},
-		"failure":           {answers(500), nil, 409, 1},
-		"panic":             {panics, nil, 409, 1},
-		"failure, happened": {answers(500), happened, 201, 1},
-		"failure, did not":  {answers(500), didNotHappen, 201, 2},
+		"success":           {guardtest.Created, nil, 201, 1},
+		"stored rejection":  {guardtest.Answers(402), nil, 402, 1},
+		"no effect":         {guardtest.Answers(429), nil, 201, 2},
+		"failure":           {guardtest.Answers(500), nil, 409, 1},
+		"panic":             {guardtest.Panics, nil, 409, 1},
+		"failure, happened": {guardtest.Answers(500), guardtest.Happened, 201, 1},
+		"failure, did not":  {guardtest.Answers(500), guardtest.DidNotHappen, 201, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				cfg, of := httpguard.IdempotentConfig{Wait: 10 * time.Second}, idempotency.Config{Reconciler: c.reconciler}
-				s := newService(t, cfg, of)
-				_, other := s.instance(cfg, of, clock.NewSkewed(1))
-				s.firstRunEnds(time.Second, c.first)
+				s := guardtest.NewService(t, cfg, of)
+				_, other := s.Instance(cfg, of, clock.NewSkewed(1))
+				s.FirstRunEnds(time.Second, c.first)
 				begun := time.Now()
-				s.startPost()
-				var duplicates []<-chan answer
+				s.StartPost()
+				var duplicates []<-chan guardtest.Answer
 				for range 6 {
-					duplicates = append(duplicates, s.startPost(), startRequest(other, keyed("k1", `{"skuId":1}`)))
+					duplicates = append(duplicates, s.StartPost(), guardtest.StartRequest(other, guardtest.Keyed("k1", `{"skuId":1}`)))
 				}
-				wantProblem(t, record(other, keyed("k1", `{"skuId":2}`)), 422, "mismatch")
+				guardtest.WantProblem(t, guardtest.Record(other, guardtest.Keyed("k1", `{"skuId":2}`)), 422, "mismatch")
 				for _, duplicate := range duplicates {
-					if a := <-duplicate; a.status != c.status {
-						t.Errorf("got %d %s, want %d", a.status, a.body, c.status)
+					if a := <-duplicate; a.Status != c.status {
+						t.Errorf("got %d %s, want %d", a.Status, a.Body, c.status)
 					}
 				}
 				if took := time.Since(begun); took > 1200*time.Millisecond {
 					t.Errorf("the duplicates took %v", took)
 				}
-				s.wantRuns(c.runs)
+				s.WantRuns(c.runs)
 			})
 		})
 	}
@@ -102,62 +59,62 @@ func TestWaitingDuplicatesRunOnlyAfterNoEffect(t *testing.T) {
 
 func TestWaitEndsAtLimitOrDisconnect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, httpguard.IdempotentConfig{Wait: 3 * time.Second}, idempotency.Config{})
-		s.firstRunEnds(4*time.Second, created)
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{Wait: 3 * time.Second}, idempotency.Config{})
+		s.FirstRunEnds(4*time.Second, guardtest.Created)
 		begun := time.Now()
-		s.startPost()
-		wantEnd := func(duplicate <-chan answer, want time.Duration) {
-			wantProblem(t, <-duplicate, 409, "in-progress")
+		s.StartPost()
+		wantEnd := func(duplicate <-chan guardtest.Answer, want time.Duration) {
+			guardtest.WantProblem(t, <-duplicate, 409, "in-progress")
 			if got := time.Since(begun); got != want {
 				t.Errorf("waited %v, want %v", got, want)
 			}
 		}
-		leaveAfter := func(d time.Duration) <-chan answer {
+		leaveAfter := func(d time.Duration) <-chan guardtest.Answer {
 			ctx, leave := context.WithCancel(t.Context())
 			time.AfterFunc(d, leave)
-			return startRequest(s.handler, keyed("k1", `{"skuId":1}`).WithContext(ctx))
+			return guardtest.StartRequest(s.Handler, guardtest.Keyed("k1", `{"skuId":1}`).WithContext(ctx))
 		}
-		polling, following, patient := leaveAfter(2*time.Second), leaveAfter(time.Second), s.startPost()
+		polling, following, patient := leaveAfter(2*time.Second), leaveAfter(time.Second), s.StartPost()
 		wantEnd(following, time.Second)
 		wantEnd(polling, 2*time.Second)
-		late := s.startPost()
+		late := s.StartPost()
 		wantEnd(patient, 3*time.Second)
-		isOrder(t, <-late, true)
+		guardtest.IsOrder(t, <-late, true)
 	})
 }
 
 func TestThousandDuplicatesShareOnePoll(t *testing.T) {
-	for name, prepare := range map[string]func(*service){
-		"healthy store": func(*service) {},
-		"failing store": func(s *service) { s.store.set(dead, "claim") },
+	for name, prepare := range map[string]func(*guardtest.Service){
+		"healthy store": func(*guardtest.Service) {},
+		"failing store": func(s *guardtest.Service) { s.Store.Set(guardtest.Dead, "claim") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var traced atomic.Int64
-				s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute, RunDegraded: true}, idempotency.Config{
+				s := guardtest.NewService(t, httpguard.IdempotentConfig{Wait: time.Minute, RunDegraded: true}, idempotency.Config{
 					StoreTimeout: 100 * time.Millisecond,
 					Trace:        &idempotency.Trace{Claimed: func(idempotency.ClaimEvent) { traced.Add(1) }},
 				})
-				s.firstRunEnds(10*time.Second, created)
-				first := s.startPost()
-				var duplicates []<-chan answer
+				s.FirstRunEnds(10*time.Second, guardtest.Created)
+				first := s.StartPost()
+				var duplicates []<-chan guardtest.Answer
 				for range 999 {
-					duplicates = append(duplicates, s.startPost())
+					duplicates = append(duplicates, s.StartPost())
 				}
 				prepare(s)
 				time.Sleep(5 * time.Second)
-				duplicates = append(duplicates, s.startPost())
-				isOrder(t, <-first, false)
-				s.store.set(noFault, "claim")
+				duplicates = append(duplicates, s.StartPost())
+				guardtest.IsOrder(t, <-first, false)
+				s.Store.Set(guardtest.NoFault, "claim")
 				for _, duplicate := range duplicates {
-					isOrder(t, <-duplicate, true)
+					guardtest.IsOrder(t, <-duplicate, true)
 				}
-				calls := s.store.totalCalls()
+				calls := s.Store.TotalCalls()
 				t.Logf("%d store calls in 10 s", calls)
 				if calls > 500 || traced.Load() != 1001 {
 					t.Errorf("got %d store calls and %d Claimed events, want at most 500 and 1001", calls, traced.Load())
 				}
-				s.wantRuns(1)
+				s.WantRuns(1)
 			})
 		})
 	}
@@ -165,33 +122,33 @@ func TestThousandDuplicatesShareOnePoll(t *testing.T) {
 
 func TestWaitingDuplicateReconcilesAfterCrash(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{Reconciler: happened})
-		s.claimAsCrashedOwner(15 * time.Second)
-		isOrder(t, s.post(), true)
-		s.wantRuns(0)
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{Reconciler: guardtest.Happened})
+		s.ClaimAsCrashedOwner(15 * time.Second)
+		guardtest.IsOrder(t, s.Post(), true)
+		s.WantRuns(0)
 	})
 }
 
 func TestWaitingDuplicateDistrustsRecordMissingAfterOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{})
-		s.firstRunEnds(time.Second, func(w http.ResponseWriter, r *http.Request) {
-			s.store.set(dead, "claim")
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{Wait: time.Minute}, idempotency.Config{})
+		s.FirstRunEnds(time.Second, func(w http.ResponseWriter, r *http.Request) {
+			s.Store.Set(guardtest.Dead, "claim")
 			time.Sleep(time.Second)
 			own := httpguard.RunOf(r.Context()).Completion(idempotency.Result{})
 			// The store restarts without its records.
-			if err := s.store.Abandon(r.Context(), idempotency.AbandonRequest{Key: own.Key, Owner: own.Owner}); err != nil {
+			if err := s.Store.Abandon(r.Context(), idempotency.AbandonRequest{Key: own.Key, Owner: own.Owner}); err != nil {
 				t.Error(err)
 			}
-			s.store.set(noFault, "claim")
+			s.Store.Set(guardtest.NoFault, "claim")
 			time.Sleep(time.Second)
-			created(w, r)
+			guardtest.Created(w, r)
 		})
-		first := s.startPost()
-		wantProblem(t, s.post(), 409, "outcome-unknown")
-		isOrder(t, <-first, false)
-		isOrder(t, s.post(), true)
-		s.wantRuns(1)
+		first := s.StartPost()
+		guardtest.WantProblem(t, s.Post(), 409, "outcome-unknown")
+		guardtest.IsOrder(t, <-first, false)
+		guardtest.IsOrder(t, s.Post(), true)
+		s.WantRuns(1)
 	})
 }
 
@@ -216,32 +173,32 @@ func (s distantStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (id
 
 func TestClickCanceledDuringClaimDoesNotBlockNext(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := newService(t, forClicks, idempotency.Config{}).store
-		guard := newGuard(t, distantStore{store}, idempotency.Config{Clock: clock.NewSkewed(1)})
-		h := idempotentOn(t, guard, forClicks, http.HandlerFunc(created))
+		store := guardtest.NewService(t, forClicks, idempotency.Config{}).Store
+		guard := guardtest.NewGuard(t, distantStore{store}, idempotency.Config{Clock: clock.NewSkewed(1)})
+		h := guardtest.IdempotentOn(t, guard, forClicks, http.HandlerFunc(guardtest.Created))
 		ctx, leave := context.WithCancel(t.Context())
-		startRequest(h, click().WithContext(ctx))
+		guardtest.StartRequest(h, guardtest.Click().WithContext(ctx))
 		time.Sleep(20 * time.Millisecond)
 		leave()
-		isOrder(t, record(h, click()), true)
+		guardtest.IsOrder(t, guardtest.Record(h, guardtest.Click()), true)
 	})
 }
 
 func TestBurstOfDuplicatesSharesItsFirstClaims(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := newService(t, forClicks, idempotency.Config{}).store
-		guard := newGuard(t, distantStore{store}, idempotency.Config{Clock: clock.NewSkewed(1)})
-		h := idempotentOn(t, guard, forClicks, slow(time.Second))
-		var burst []<-chan answer
+		store := guardtest.NewService(t, forClicks, idempotency.Config{}).Store
+		guard := guardtest.NewGuard(t, distantStore{store}, idempotency.Config{Clock: clock.NewSkewed(1)})
+		h := guardtest.IdempotentOn(t, guard, forClicks, guardtest.Slow(time.Second))
+		var burst []<-chan guardtest.Answer
 		for range 1000 {
-			burst = append(burst, startRequest(h, click()))
+			burst = append(burst, guardtest.StartRequest(h, guardtest.Click()))
 		}
 		for _, answered := range burst {
-			if a := <-answered; a.status != http.StatusOK {
-				t.Errorf("got %d %s", a.status, a.body)
+			if a := <-answered; a.Status != http.StatusOK {
+				t.Errorf("got %d %s", a.Status, a.Body)
 			}
 		}
-		if calls := store.totalCalls(); calls > 50 {
+		if calls := store.TotalCalls(); calls > 50 {
 			t.Errorf("got %d store calls in a second, want at most 50", calls)
 		}
 	})

@@ -1,37 +1,58 @@
-package submit
+package submit_test
 
 import (
-	"net/http/httptest"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
-// The bound leaves room for a prefix within the maximum lock key length.
-func TestSubmitKeyIsNeverTooLongForTheLock(t *testing.T) {
-	r := httptest.NewRequest(strings.Repeat("M", 300), "/"+strings.Repeat("p", 3000), nil)
-	if key := Key(strings.Repeat("ü", 3000), r, r.URL.EscapedPath(), nil); len(key) > 3*maxEscapedPart+32 {
-		t.Errorf("%d bytes", len(key))
+func TestSubmitKeyHasItsDocumentedForm(t *testing.T) {
+	long := strings.Repeat("u", 257)
+	for _, c := range []struct{ user, method, target, kind, body, want string }{
+		{"u1001", "POST", "/orders", "application/json", `{"count": 2, "skuId": 1}`,
+			"submit:u1001:POST:/orders:a8ab397176bbd8ce"},
+		{"u1001", "POST", "/orders", "application/json", `{"skuId":1,"count":2.0}`,
+			"submit:u1001:POST:/orders:a8ab397176bbd8ce"},
+		{"u1001", "POST", "/orders", "", "", "submit:u1001:POST:/orders:44136fa355b3678a"},
+		{"u1001", "POST", "/orders", "application/problem+json; charset=utf-8", " { } ", "submit:u1001:POST:/orders:44136fa355b3678a"},
+		{"u1001", "DELETE", "/a%2Fb/c:d?b=2&a=1&a=0", "", "", "submit:u1001:DELETE:/a%2Fb/c:d?a=1&a=0&b=2:44136fa355b3678a"},
+		{"a:b%{é}", "POST", "/{x}?{y}", "", "", "submit:a%3Ab%25%7B%C3%A9%7D:POST:/%7Bx%7D?%7By%7D:44136fa355b3678a"},
+		{long, "POST", "/", "", "", "submit:%~36868c95693f7961e19205254a6e613547eeb4375b384159e91a462f70e8af26:POST:/:44136fa355b3678a"},
+	} {
+		r := guardtest.Request(c.method, c.target, c.body)
+		r.Header.Set("User", c.user)
+		r.Header.Set("Content-Type", c.kind)
+		if got := guardtest.LockedKey(t, r); got != c.want {
+			t.Errorf("%s of %q: %s\nwant %s", c.target, c.body, got, c.want)
+		}
 	}
 }
 
-// FuzzSubmitKeyTellsSubmissionsApart checks that two keys are equal if and only
-// if the user, method, target and body are equal.
-func FuzzSubmitKeyTellsSubmissionsApart(f *testing.F) {
-	f.Add("a:b", "POST", "/c", "x", "a", "POST", "/b:c", "x")
-	f.Add("u", "PUT", "/c?a=1&b=2", "x", "u", "PUT", "/c?b=2&a=1", "x")
-	f.Add("u", "PUT", "/c?a=1&a=2", "x", "u", "PUT", "/c?a=2&a=1", "x")
-	f.Add("%7B", "PUT", "/c", "x", "{", "PUT", "/c", "x")
-	f.Add("u", "PUT", "/c", "", "u", "PUT", "/c", "{}")
-	f.Fuzz(func(t *testing.T, userA, methodA, pathA, bodyA, userB, methodB, pathB, bodyB string) {
-		key := func(user, method, path, body string) string {
-			r := httptest.NewRequest("POST", "/", nil)
-			r.Method, r.URL.Path = method, path
-			return Key(user, r, r.URL.EscapedPath(), DefaultIntent(r, []byte(body)))
-		}
-		same := userA == userB && methodA == methodB && pathA == pathB &&
-			(bodyA == bodyB || bodyA+bodyB == "{}") // an empty body equals an empty object
-		if got := key(userA, methodA, pathA, bodyA) == key(userB, methodB, pathB, bodyB); got != same {
-			t.Errorf("same key: %t, same submission: %t", got, same)
-		}
-	})
+func TestSubmitOnceComparesThePathThatWasSent(t *testing.T) {
+	for _, c := range []struct {
+		second  string
+		aliases bool
+		want    int
+	}{
+		{"/shipments/7/cancel", false, http.StatusCreated},
+		{"/7/cancel", false, http.StatusCreated},
+		{"/orders/7/cancel", false, http.StatusTooManyRequests},
+		{"/shipments/7/cancel", true, http.StatusTooManyRequests},
+		{"/shipments/8/cancel", true, http.StatusCreated},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			cfg := httpguard.SubmitConfig{Window: true, PathAliases: c.aliases}
+			h := guardtest.Mounted(guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), cfg, guardtest.Answers(http.StatusCreated)))
+			guardtest.Record(h, guardtest.Request("POST", "/orders/7/cancel", "{}"))
+			if got := guardtest.Record(h, guardtest.Request("POST", c.second, "{}")).Status; got != c.want {
+				t.Errorf("%s with PathAliases %t: got %d, want %d", c.second, c.aliases, got, c.want)
+			}
+			time.Sleep(time.Minute) // until the windows have ended
+		})
+	}
 }

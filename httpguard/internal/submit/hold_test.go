@@ -1,4 +1,4 @@
-package httpguard_test
+package submit_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -26,7 +27,7 @@ func forEachLock(t *testing.T, test func(t *testing.T, instance func(http.Handle
 		for _, window := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s,Window=%t", kind, window), func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
-					nodes, custom := redlocktest.NewNodes(1), newMemoryLock()
+					nodes, custom := redlocktest.NewNodes(1), guardtest.NewMemoryLock()
 					cfg := httpguard.SubmitConfig{Window: window}
 					if kind == "outage" {
 						nodes[0].Down()
@@ -34,10 +35,10 @@ func forEachLock(t *testing.T, test func(t *testing.T, instance func(http.Handle
 					var latest http.Handler
 					test(t, func(next http.Handler) http.Handler {
 						if kind == "custom" {
-							return submitOnceOn(t, custom, cfg, next)
+							return guardtest.SubmitOnceOn(t, custom, cfg, next)
 						}
 						if latest == nil || kind != "outage" {
-							latest = submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, configs[kind])), cfg, next)
+							latest = guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, configs[kind])), cfg, next)
 						}
 						return latest
 					})
@@ -62,7 +63,7 @@ func slowOrders(d time.Duration, orders *atomic.Int64) http.Handler {
 func startSubmission(t *testing.T, h http.Handler) (disconnect func()) {
 	ctx, disconnect := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { record(h, request("POST", "/orders", "{}").WithContext(ctx)) })
+	running.Go(func() { guardtest.Record(h, guardtest.Request("POST", "/orders", "{}").WithContext(ctx)) })
 	t.Cleanup(running.Wait)
 	return disconnect
 }
@@ -77,14 +78,14 @@ func TestDoubleClickOnSlowHandlerGivesOneOrder(t *testing.T) {
 				time.Sleep(gap)
 				disconnect()
 				other := instance(handler)
-				if got := status(other); got != http.StatusTooManyRequests {
+				if got := guardtest.Status(other); got != http.StatusTooManyRequests {
 					t.Errorf("second click: got %d, want 429", got)
 				}
 				time.Sleep(9*time.Second - gap)
 				if got := orders.Load(); got != 1 {
 					t.Errorf("%d orders, want 1", got)
 				}
-				if got := status(other); got != http.StatusOK {
+				if got := guardtest.Status(other); got != http.StatusOK {
 					t.Errorf("after the handler: got %d, want 200", got)
 				}
 			})
@@ -98,7 +99,7 @@ func TestHungHandlerFreesItsUser(t *testing.T) {
 			var runs atomic.Int64
 			hung := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 				runs.Add(1)
-				time.Sleep(defaultHold + 10*time.Second)
+				time.Sleep(guardtest.DefaultHold + 10*time.Second)
 			})
 			h := instance(hung)
 			startSubmission(t, h)
@@ -108,9 +109,9 @@ func TestHungHandlerFreesItsUser(t *testing.T) {
 			if !sameInstance {
 				h = instance(hung)
 			}
-			time.Sleep(defaultHold - 10*time.Millisecond)
-			got := record(h, request("POST", "/orders", "{}"))
-			wantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
+			time.Sleep(guardtest.DefaultHold - 10*time.Millisecond)
+			got := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
+			guardtest.WantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
 			time.Sleep(20 * time.Millisecond)
 			startSubmission(t, h)
 			time.Sleep(time.Second)
@@ -118,7 +119,7 @@ func TestHungHandlerFreesItsUser(t *testing.T) {
 				t.Errorf("after the limit: %d runs, want 2", got)
 			}
 			time.Sleep(10 * time.Second) // the first handler returns, and must not free the lock of the second
-			if got := status(h); got != http.StatusTooManyRequests {
+			if got := guardtest.Status(h); got != http.StatusTooManyRequests {
 				t.Errorf("after the hung handler returned: got %d, want 429", got)
 			}
 		})
@@ -127,14 +128,14 @@ func TestHungHandlerFreesItsUser(t *testing.T) {
 
 func TestDefaultWindowOutlastsRenewedHandler(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := submitOnceOn(t, httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{Window: true}, slow(3*time.Second))
-		status(h)
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{Window: true}, guardtest.Slow(3*time.Second))
+		guardtest.Status(h)
 		time.Sleep(1900 * time.Millisecond)
-		if got := status(h); got != http.StatusTooManyRequests {
+		if got := guardtest.Status(h); got != http.StatusTooManyRequests {
 			t.Errorf("within the window: got %d, want 429", got)
 		}
 		time.Sleep(200 * time.Millisecond)
-		if got := status(h); got != http.StatusOK {
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Errorf("after the window: got %d, want 200", got)
 		}
 	})
@@ -152,11 +153,11 @@ func TestRetryAfterOnAnotherInstance(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				instance := func() http.Handler {
-					return submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{Window: true}, slow(c.takes))
+					return guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{Window: true}, guardtest.Slow(c.takes))
 				}
 				startSubmission(t, instance())
 				time.Sleep(c.at)
-				after := record(instance(), request("POST", "/orders", "{}")).header.Get("Retry-After")
+				after := guardtest.Record(instance(), guardtest.Request("POST", "/orders", "{}")).Header.Get("Retry-After")
 				if len(after) != 1 || after < c.least || after > c.most {
 					t.Errorf("Retry-After %q, want %s to %s", after, c.least, c.most)
 				}
@@ -171,15 +172,15 @@ func TestExplicitTTLOrRenewReplacesDefaultHold(t *testing.T) {
 		cfg         httpguard.SubmitConfig
 		grace, held time.Duration
 	}{
-		"TTL":         {httpguard.SubmitConfig{TTL: defaultTTL}, defaultTTL, defaultTTL},
+		"TTL":         {httpguard.SubmitConfig{TTL: guardtest.DefaultTTL}, guardtest.DefaultTTL, guardtest.DefaultTTL},
 		"long TTL":    {httpguard.SubmitConfig{TTL: 40 * time.Second}, 40 * time.Second, 40 * time.Second},
-		"TTL, Window": {httpguard.SubmitConfig{TTL: defaultTTL, Window: true}, defaultTTL, defaultTTL},
-		"Renew":       {httpguard.SubmitConfig{Renew: true}, defaultTTL, takes},
+		"TTL, Window": {httpguard.SubmitConfig{TTL: guardtest.DefaultTTL, Window: true}, guardtest.DefaultTTL, guardtest.DefaultTTL},
+		"Renew":       {httpguard.SubmitConfig{Renew: true}, guardtest.DefaultTTL, takes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				lock, begun := newMemoryLock(), time.Now()
-				disconnect := startSubmission(t, submitOnceOn(t, lock, c.cfg, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				lock, begun := guardtest.NewMemoryLock(), time.Now()
+				disconnect := startSubmission(t, guardtest.SubmitOnceOn(t, lock, c.cfg, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 					<-r.Context().Done()
 					if got := time.Since(begun); got != c.grace {
 						t.Errorf("the context ended after %v, want %v", got, c.grace)
@@ -188,11 +189,11 @@ func TestExplicitTTLOrRenewReplacesDefaultHold(t *testing.T) {
 				})))
 				synctest.Wait()
 				disconnect()
-				other := submitOnceOn(t, lock, c.cfg, http.HandlerFunc(created))
+				other := guardtest.SubmitOnceOn(t, lock, c.cfg, http.HandlerFunc(guardtest.Created))
 				time.Sleep(c.held - time.Millisecond)
-				before := status(other)
+				before := guardtest.Status(other)
 				time.Sleep(2 * time.Millisecond)
-				if after := status(other); before != http.StatusTooManyRequests || after != http.StatusCreated {
+				if after := guardtest.Status(other); before != http.StatusTooManyRequests || after != http.StatusCreated {
 					t.Errorf("got %d before %v and %d after, want 429 and 201", before, c.held, after)
 				}
 			})
@@ -204,12 +205,12 @@ func TestMaxHoldLeavesOnlyLocalRejection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		instance := func(next http.Handler) http.Handler {
-			return submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{MaxHold: 2 * time.Second})), httpguard.SubmitConfig{}, next)
+			return guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{MaxHold: 2 * time.Second})), httpguard.SubmitConfig{}, next)
 		}
-		h := instance(slow(20 * time.Second))
+		h := instance(guardtest.Slow(20 * time.Second))
 		startSubmission(t, h)
 		time.Sleep(10 * time.Second)
-		if same, other := status(h), status(instance(http.HandlerFunc(created))); same != http.StatusTooManyRequests || other != http.StatusCreated {
+		if same, other := guardtest.Status(h), guardtest.Status(instance(http.HandlerFunc(guardtest.Created))); same != http.StatusTooManyRequests || other != http.StatusCreated {
 			t.Errorf("got %d on the same instance and %d on another, want 429 and 201", same, other)
 		}
 	})
@@ -217,7 +218,7 @@ func TestMaxHoldLeavesOnlyLocalRejection(t *testing.T) {
 
 func TestDefaultTTLAboveMaxTTLIsRejected(t *testing.T) {
 	locker := redlocktest.NewNodes(1).Locker(t, redlock.Config{MaxTTL: 2 * time.Second})
-	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: userHeader})
+	_, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: guardtest.UserHeader})
 	if err == nil || !strings.Contains(err.Error(), "raise MaxTTL") {
 		t.Errorf("got %v, want advice on MaxTTL", err)
 	}
@@ -228,16 +229,16 @@ func TestCloseDoesNotWaitForDefaultHold(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			locker := nodes.Locker(t, redlock.Config{})
-			h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true}, slow(time.Minute))
+			h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true}, guardtest.Slow(time.Minute))
 			startSubmission(t, h)
 			time.Sleep(at)
 			begun := time.Now()
 			if err := locker.Close(t.Context()); err != nil || time.Since(begun) > time.Second {
 				t.Errorf("Close returned %v after %v", err, time.Since(begun))
 			}
-			wantProblem(t, record(h, request("POST", "/other", "{}")), http.StatusServiceUnavailable, "guard-unavailable")
-			other := submitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{}, http.HandlerFunc(created))
-			if got := status(other); got != http.StatusCreated {
+			guardtest.WantProblem(t, guardtest.Record(h, guardtest.Request("POST", "/other", "{}")), http.StatusServiceUnavailable, "guard-unavailable")
+			other := guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{}, http.HandlerFunc(guardtest.Created))
+			if got := guardtest.Status(other); got != http.StatusCreated {
 				t.Errorf("on another instance: got %d, want 201", got)
 			}
 		})
@@ -247,29 +248,29 @@ func TestCloseDoesNotWaitForDefaultHold(t *testing.T) {
 func TestDefaultHoldInsideAndOutsideIdempotent(t *testing.T) {
 	for _, inside := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			order := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				time.Sleep(8 * time.Second)
 				if r.Context().Err() == nil {
-					created(w, r)
+					guardtest.Created(w, r)
 				}
 			})
 			lock, cfg := httpguard.Quorum(redlocktest.New(t)), httpguard.SubmitConfig{Keyed: true}
-			h := s.handler
+			h := s.Handler
 			if inside {
-				s.create = submitOnceOn(t, lock, cfg, order).ServeHTTP
+				s.Create = guardtest.SubmitOnceOn(t, lock, cfg, order).ServeHTTP
 			} else {
-				s.create, h = order, submitOnceOn(t, lock, cfg, s.handler)
+				s.Create, h = order, guardtest.SubmitOnceOn(t, lock, cfg, s.Handler)
 			}
 			ctx, disconnect := context.WithCancel(t.Context())
-			go record(h, keyed("k1", "{}").WithContext(ctx))
+			go guardtest.Record(h, guardtest.Keyed("k1", "{}").WithContext(ctx))
 			time.Sleep(7 * time.Second)
 			disconnect()
-			wantProblem(t, record(h, keyed("k2", "{}")), http.StatusTooManyRequests, "submitted-twice")
+			guardtest.WantProblem(t, guardtest.Record(h, guardtest.Keyed("k2", "{}")), http.StatusTooManyRequests, "submitted-twice")
 			time.Sleep(2 * time.Second)
-			isOrder(t, record(h, keyed("k1", "{}")), true)
+			guardtest.IsOrder(t, guardtest.Record(h, guardtest.Keyed("k1", "{}")), true)
 			synctest.Wait() // for the release
-			isOrder(t, record(h, keyed("k2", "{}")), false)
+			guardtest.IsOrder(t, guardtest.Record(h, guardtest.Keyed("k2", "{}")), false)
 		})
 	}
 }
@@ -307,9 +308,9 @@ func (l loopingLease) Release(ctx context.Context) error {
 
 func TestReleaseDoesNotWaitForKeepAlive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := submitOnceOn(t, loopingLock{newMemoryLock()}, httpguard.SubmitConfig{}, slow(2*time.Second))
+		h := guardtest.SubmitOnceOn(t, loopingLock{guardtest.NewMemoryLock()}, httpguard.SubmitConfig{}, guardtest.Slow(2*time.Second))
 		for range 2 {
-			if got := status(h); got >= http.StatusBadRequest {
+			if got := guardtest.Status(h); got >= http.StatusBadRequest {
 				t.Errorf("got status %d, want a success", got)
 			}
 			time.Sleep(time.Second)

@@ -1,4 +1,4 @@
-package httpguard_test
+package submit_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
@@ -18,7 +19,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 		cancelAt, deadline, wantEnd time.Duration
 		cause, wantErr              error
 	}{
-		"disconnect":                {time.Second, never, defaultHold, nil, context.Canceled},
+		"disconnect":                {time.Second, never, guardtest.DefaultHold, nil, context.Canceled},
 		"late disconnect":           {time.Minute, never, time.Minute, nil, context.Canceled},
 		"deadline":                  {never, time.Second, time.Second, errSlow, context.DeadlineExceeded},
 		"disconnect, then deadline": {time.Second, 2 * time.Second, 2 * time.Second, nil, context.DeadlineExceeded},
@@ -31,7 +32,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 				time.AfterFunc(c.cancelAt, func() { cancel(c.cause) })
 				ctx, stop := context.WithTimeoutCause(ctx, c.deadline, errSlow)
 				defer stop()
-				h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					derived, stop := context.WithCancel(r.Context()) // as database/sql does
 					defer stop()
 					<-derived.Done()
@@ -42,7 +43,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 						t.Errorf("got cause %v, want %v", cause, c.cause)
 					}
 				}))
-				record(h, click().WithContext(ctx))
+				guardtest.Record(h, guardtest.Click().WithContext(ctx))
 				if got := time.Since(begun); got != c.wantEnd {
 					t.Errorf("the context ended after %v, want %v", got, c.wantEnd)
 				}
@@ -54,9 +55,9 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 func TestSubmitOnceContextEndsWithRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var inner context.Context
-		h := submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { inner = r.Context() }))
+		h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { inner = r.Context() }))
 		ctx, cancel := context.WithCancel(t.Context())
-		record(h, click().WithContext(ctx))
+		guardtest.Record(h, guardtest.Click().WithContext(ctx))
 		begun := time.Now()
 		time.AfterFunc(time.Second, cancel)
 		<-inner.Done()

@@ -1,4 +1,4 @@
-package httpguard_test
+package recorder_test
 
 import (
 	"io"
@@ -13,16 +13,17 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 // With a key, the response is buffered and keeps its status despite a flush.
 // Without a key, it is streamed.
 func TestOptionalInterfacesOfTheWriter(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 		seen := make(chan struct{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(w)
 			if err := control.SetWriteDeadline(time.Now().Add(time.Minute)); err != nil {
 				t.Errorf("SetWriteDeadline: %v", err)
@@ -51,7 +52,7 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 				w.WriteHeader(http.StatusInternalServerError) // ignored: the status is already set
 			}
 		}
-		server := serve(t, s.handler, http2)
+		server := guardtest.Serve(t, s.Handler, http2)
 		var hints []string
 		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 			Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -61,10 +62,10 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 		})
 		for _, replayed := range []string{"", "true"} {
 			hints = nil
-			a, err := trySend(ctx, server, "POST", "/orders", strings.NewReader("{}"), "Idempotency-Key", "k1")
-			if err != nil || a.status != 201 || a.body != "begun and done" || a.header.Get("Idempotent-Replayed") != replayed ||
-				a.header.Get("Link") != "" {
-				t.Errorf("%d %q %v, %v", a.status, a.body, a.header, err)
+			a, err := guardtest.TrySend(ctx, server, "POST", "/orders", strings.NewReader("{}"), "Idempotency-Key", "k1")
+			if err != nil || a.Status != 201 || a.Body != "begun and done" || a.Header.Get("Idempotent-Replayed") != replayed ||
+				a.Header.Get("Link") != "" {
+				t.Errorf("%d %q %v, %v", a.Status, a.Body, a.Header, err)
 			}
 			if first := replayed == ""; first != slices.Equal(hints, []string{"</style.css>; rel=preload"}) {
 				t.Errorf("early hints %q, replayed %q", hints, replayed)
@@ -95,15 +96,15 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 // The memory measurement covers the whole process, including the client.
 func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 	const size = 256 << 20
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.create = func(w http.ResponseWriter, r *http.Request) {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s.Create = func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", "/orders/o1")
 		w.WriteHeader(http.StatusCreated)
-		if n, err := io.Copy(w, io.LimitReader(zeros{}, size)); n != size || err != nil {
+		if n, err := io.Copy(w, io.LimitReader(guardtest.Zeros{}, size)); n != size || err != nil {
 			t.Errorf("wrote %d, %v", n, err)
 		}
 	}
-	server := serve(t, s.handler, false)
+	server := guardtest.Serve(t, s.Handler, false)
 	r, err := http.NewRequestWithContext(t.Context(), "POST", server.URL+"/orders", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
@@ -125,25 +126,25 @@ func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 	if grown := after.Sys - before.Sys; grown > 64<<20 {
 		t.Errorf("memory grew by %d MiB", grown>>20)
 	}
-	again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
-	wantProblem(t, again, http.StatusConflict, "replay-unavailable")
-	if again.header.Get("Location") != "/orders/o1" || s.runs.Load() != 1 {
-		t.Errorf("Location %q, %d runs", again.header.Get("Location"), s.runs.Load())
+	again := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+	guardtest.WantProblem(t, again, http.StatusConflict, "replay-unavailable")
+	if again.Header.Get("Location") != "/orders/o1" || s.Runs.Load() != 1 {
+		t.Errorf("Location %q, %d runs", again.Header.Get("Location"), s.Runs.Load())
 	}
 }
 
 // Trailers are sent with the first response but are not stored.
 func TestTrailersGoToTheFirstClient(t *testing.T) {
-	forEachProtocol(t, func(t *testing.T, http2 bool) {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-		s.create = func(w http.ResponseWriter, r *http.Request) {
+	guardtest.ForEachProtocol(t, func(t *testing.T, http2 bool) {
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s.Create = func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Trailer", "Sum")
 			io.WriteString(w, "body")
 			w.Header().Set("Sum", "1")
 			w.Header().Set(http.TrailerPrefix+"Late", "2")
 			w.Header().Set("Content-Language", "de") // ignored: set after the body and not a trailer
 		}
-		server := serve(t, s.handler, http2)
+		server := guardtest.Serve(t, s.Handler, http2)
 		for _, want := range []http.Header{{"Sum": {"1"}, "Late": {"2"}}, nil} {
 			r, err := http.NewRequestWithContext(t.Context(), "POST", server.URL, strings.NewReader("{}"))
 			if err != nil {
@@ -167,14 +168,14 @@ func TestTrailersGoToTheFirstClient(t *testing.T) {
 // Early Hints headers must not leak into a problem that replaces the handler's
 // response.
 func TestEarlyHintsDoNotLeakIntoProblem(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{StrictPersist: true}, idempotency.Config{})
-	s.store.set(dead, "complete")
-	s.create = func(w http.ResponseWriter, r *http.Request) {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{StrictPersist: true}, idempotency.Config{})
+	s.Store.Set(guardtest.Dead, "complete")
+	s.Create = func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</style.css>; rel=preload")
 		w.WriteHeader(http.StatusEarlyHints)
 	}
-	server := serve(t, s.handler, false)
-	wantProblem(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
+	server := guardtest.Serve(t, s.Handler, false)
+	guardtest.WantProblem(t, guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
 }
 
 // The sniffed Content-Type of first responses and replays is the same as
@@ -196,12 +197,12 @@ func TestContentTypeSniffingIsPreserved(t *testing.T) {
 		"no body":    {func(w http.ResponseWriter, _ *http.Request) {}, ""},
 		"no content": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, ""},
 	} {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-		s.create = c.create
-		server := serve(t, s.handler, false)
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s.Create = c.create
+		server := guardtest.Serve(t, s.Handler, false)
 		for range 2 {
-			a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
-			if got := a.header.Get("Content-Type"); got != c.want {
+			a := guardtest.Send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if got := a.Header.Get("Content-Type"); got != c.want {
 				t.Errorf("%s: %q, want %q", name, got, c.want)
 			}
 		}

@@ -1,4 +1,4 @@
-package httpguard_test
+package normalize_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
@@ -65,13 +66,13 @@ func startBurstServer(t *testing.T, program string, schemes int) burstServer {
 // burst sends p as burstSize users at once, of whom the first keyed send an
 // idempotency key. Each request must be served, unless it has a key and
 // rejection names a problem.
-func (s burstServer) burst(t *testing.T, p encodedBody, keyed int, rejection string) {
+func (s burstServer) burst(t *testing.T, p guardtest.EncodedBody, keyed int, rejection string) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	round := bursts.Add(1)
 	var wg sync.WaitGroup
 	for i := range burstSize {
 		wg.Go(func() {
-			r := p.request(s.url + "/orders").WithContext(t.Context())
+			r := guardtest.Post(p, s.url+"/orders").WithContext(t.Context())
 			r.RequestURI = ""
 			r.Header.Set("User", fmt.Sprint(round, "-", i))
 			if i < keyed {
@@ -85,9 +86,9 @@ func (s burstServer) burst(t *testing.T, p encodedBody, keyed int, rejection str
 			defer res.Body.Close()
 			text, err := io.ReadAll(res.Body)
 			if i < keyed && rejection != "" {
-				wantProblem(t, answer{status: res.StatusCode, header: res.Header, body: string(text)}, http.StatusBadRequest, rejection)
-			} else if err != nil || res.StatusCode != http.StatusOK || string(text) != fmt.Sprint(len(p.body)) {
-				t.Errorf("got %d %s, %v; want the handler to read %d bytes", res.StatusCode, text, err, len(p.body))
+				guardtest.WantProblem(t, guardtest.Answer{Status: res.StatusCode, Header: res.Header, Body: string(text)}, http.StatusBadRequest, rejection)
+			} else if err != nil || res.StatusCode != http.StatusOK || string(text) != fmt.Sprint(len(p.Body)) {
+				t.Errorf("got %d %s, %v; want the handler to read %d bytes", res.StatusCode, text, err, len(p.Body))
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package httpguard_test
+package normalize_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 )
 
 // mediaParams returns n parameters of the kind that costs most to parse.
@@ -19,17 +20,17 @@ func mediaParams(n int) string {
 	return b.String()
 }
 
-func fingerprintBody(t *testing.T, b encodedBody) fingerprint.Print {
+func fingerprintBody(t *testing.T, b guardtest.EncodedBody) fingerprint.Print {
 	t.Helper()
-	p, err := httpguard.Fingerprint(new(fingerprint.Scheme), b.request("/orders"), []byte(b.body))
+	p, err := httpguard.Fingerprint(new(fingerprint.Scheme), guardtest.Post(b, "/orders"), []byte(b.Body))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func onePart(header, content string) encodedBody {
-	return encodedBody{"multipart/mixed; boundary=x", "", "--x\r\n" + header + "\r\n\r\n" + content + "\r\n--x--"}
+func onePart(header, content string) guardtest.EncodedBody {
+	return guardtest.EncodedBody{"multipart/mixed; boundary=x", "", "--x\r\n" + header + "\r\n\r\n" + content + "\r\n--x--"}
 }
 
 func TestMediaTypeIsMalformedAbove1000Parameters(t *testing.T) {
@@ -47,12 +48,12 @@ func TestMediaTypeIsMalformedAbove1000Parameters(t *testing.T) {
 		"after a quoted backslash": {`;a="\\"` + mediaParams(1000), true},
 	} {
 		kind := "application/json" + c.params
-		for _, pair := range [][2]encodedBody{
+		for _, pair := range [][2]guardtest.EncodedBody{
 			{{kind, "", "{}"}, {kind, "", "{ }"}},
 			{onePart("Content-Type: "+kind, "{}"), onePart("Content-Type: "+kind, "{ }")},
 		} {
 			if differ := fingerprintBody(t, pair[0]) != fingerprintBody(t, pair[1]); differ != c.malformed {
-				t.Errorf("%s, in %.16s: compared byte for byte: %t, want %t", name, pair[0].contentType, differ, c.malformed)
+				t.Errorf("%s, in %.16s: compared byte for byte: %t, want %t", name, pair[0].ContentType, differ, c.malformed)
 			}
 		}
 	}
@@ -60,7 +61,7 @@ func TestMediaTypeIsMalformedAbove1000Parameters(t *testing.T) {
 
 func TestManyMediaParametersCostLittleMemory(t *testing.T) {
 	params := mediaParams(50_000)
-	for name, b := range map[string]encodedBody{
+	for name, b := range map[string]guardtest.EncodedBody{
 		"request":            {"text/plain" + params, "", "1"},
 		"part's type":        onePart("Content-Type: text/plain"+params, "1"),
 		"part's disposition": onePart("Content-Disposition: form-data"+params, "1"),

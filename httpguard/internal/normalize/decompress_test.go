@@ -1,4 +1,4 @@
-package httpguard_test
+package normalize_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -31,17 +32,17 @@ func rawDeflateRequest(size int, last byte) *http.Request {
 	for i := range len(bits) {
 		body[i/8] |= (bits[i] - '0') << (i % 8)
 	}
-	r := encodedBody{"text/plain", "deflate", string(body)}.request("/orders")
+	r := guardtest.Post(guardtest.EncodedBody{"text/plain", "deflate", string(body)}, "/orders")
 	r.Header.Set("Idempotency-Key", "k1")
 	return r
 }
 
 func TestDeflateBodyIsNeverTruncated(t *testing.T) {
 	for size, problem := range map[int]string{1 << 20: "mismatch", 1<<20 + 1: "not-comparable", 1<<20 + 101: "not-comparable"} {
-		s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-		isOrder(t, record(s.handler, rawDeflateRequest(size, 'x')), false)
-		isOrder(t, record(s.handler, rawDeflateRequest(size, 'x')), true)
-		wantProblem(t, record(s.handler, rawDeflateRequest(size, 'y')), http.StatusUnprocessableEntity, problem)
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, rawDeflateRequest(size, 'x')), false)
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, rawDeflateRequest(size, 'x')), true)
+		guardtest.WantProblem(t, guardtest.Record(s.Handler, rawDeflateRequest(size, 'y')), http.StatusUnprocessableEntity, problem)
 	}
 }
 
@@ -50,29 +51,29 @@ func TestRecordOfTruncatedBodyIsReplayed(t *testing.T) {
 	stored := func(*fingerprint.Scheme, *http.Request, []byte) (fingerprint.Print, error) {
 		return "v1:d06995b2debf96ec3c6a39c66b3c160b0e50463b3a9e7559a4a9a1d3b926d38b", nil // computed by commit 9c63929
 	}
-	s := newService(t, httpguard.IdempotentConfig{Fingerprint: stored}, idempotency.Config{})
-	isOrder(t, record(s.handler, rawDeflateRequest(size, 'x')), false)
-	_, current := s.instance(httpguard.IdempotentConfig{}, idempotency.Config{}, clock.NewSkewed(1))
-	isOrder(t, record(current, rawDeflateRequest(size, 'x')), true)
-	if runs := s.runs.Load(); runs != 1 {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{Fingerprint: stored}, idempotency.Config{})
+	guardtest.IsOrder(t, guardtest.Record(s.Handler, rawDeflateRequest(size, 'x')), false)
+	_, current := s.Instance(httpguard.IdempotentConfig{}, idempotency.Config{}, clock.NewSkewed(1))
+	guardtest.IsOrder(t, guardtest.Record(current, rawDeflateRequest(size, 'x')), true)
+	if runs := s.Runs.Load(); runs != 1 {
 		t.Errorf("%d runs, want 1", runs)
 	}
 }
 
 func TestDecompressLimitsLayers(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	post := func(body string, layers int) answer {
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	post := func(body string, layers int) guardtest.Answer {
 		for range layers {
-			body = gzipped(t, body, 1)
+			body = guardtest.Gzipped(t, body, 1)
 		}
-		r := encodedBody{"text/plain", "identity" + strings.Repeat(", gzip", layers), body}.request("/orders")
+		r := guardtest.Post(guardtest.EncodedBody{"text/plain", "identity" + strings.Repeat(", gzip", layers), body}, "/orders")
 		r.Header.Set("Idempotency-Key", "k1")
-		return record(s.handler, r)
+		return guardtest.Record(s.Handler, r)
 	}
-	isOrder(t, post("one tea", 0), false)
-	for layers := 1; layers <= maxCodings; layers++ {
-		isOrder(t, post("one tea", layers), true)
-		wantProblem(t, post("two teas", layers), http.StatusUnprocessableEntity, "mismatch")
+	guardtest.IsOrder(t, post("one tea", 0), false)
+	for layers := 1; layers <= guardtest.MaxCodings; layers++ {
+		guardtest.IsOrder(t, post("one tea", layers), true)
+		guardtest.WantProblem(t, post("two teas", layers), http.StatusUnprocessableEntity, "mismatch")
 	}
-	wantProblem(t, post("one tea", maxCodings+1), http.StatusUnprocessableEntity, "not-comparable")
+	guardtest.WantProblem(t, post("one tea", guardtest.MaxCodings+1), http.StatusUnprocessableEntity, "not-comparable")
 }

@@ -1,4 +1,4 @@
-package httpguard_test
+package recorder_test
 
 import (
 	"net/http"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -26,8 +27,8 @@ func TestErrorWrittenAfterMiddlewareReachesClient(t *testing.T) {
 	gin := func(w http.ResponseWriter) http.ResponseWriter { return likeGin{w} }
 	silence := func(http.ResponseWriter, *http.Request) {}
 	writeAndPanic := func(w http.ResponseWriter, r *http.Request) {
-		created(w, r)
-		panics(w, r)
+		guardtest.Created(w, r)
+		guardtest.Panics(w, r)
 	}
 	for name, c := range map[string]struct {
 		wrap         func(http.ResponseWriter) http.ResponseWriter
@@ -38,32 +39,32 @@ func TestErrorWrittenAfterMiddlewareReachesClient(t *testing.T) {
 		"silence":                  {plain, silence, 402, 200, ""},
 		"silence on Echo":          {echo, silence, 402, 409, "examples/routers"},
 		"silence on Gin":           {gin, silence, 402, 409, "examples/routers, before your error middleware"},
-		"panic on Echo":            {echo, panics, 402, 409, "panicked"},
+		"panic on Echo":            {echo, guardtest.Panics, 402, 409, "panicked"},
 		"response, panic":          {plain, writeAndPanic, 402, 409, "panicked"},
 		"response, panic, on Echo": {echo, writeAndPanic, 500, 409, "panicked"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 			var kept http.ResponseWriter
-			s.create = func(w http.ResponseWriter, r *http.Request) {
+			s.Create = func(w http.ResponseWriter, r *http.Request) {
 				kept = w
 				c.handler(w, r)
 			}
 			w := httptest.NewRecorder()
 			func() {
 				defer func() { _ = recover() }()
-				s.handler.ServeHTTP(c.wrap(w), keyed("k1", `{"skuId":1}`))
+				s.Handler.ServeHTTP(c.wrap(w), guardtest.Keyed("k1", `{"skuId":1}`))
 			}()
 			http.Error(kept, "card declined", http.StatusPaymentRequired)
 			if w.Code != c.first || w.Body.String() != "card declined\n" || w.Header().Get("X-Content-Type-Options") == "" {
 				t.Errorf("got %d %v %q, want %d with the router's error", w.Code, w.Header(), w.Body, c.first)
 			}
-			stored, _, err := s.guard.Lookup(t.Context(), idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"})
+			stored, _, err := s.Guard.Lookup(t.Context(), idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"})
 			if err != nil || !strings.Contains(stored.Reason, c.reason) {
 				t.Errorf("got reason %q (%v), want %q", stored.Reason, err, c.reason)
 			}
-			if a := s.post(); a.status != c.retry {
-				t.Errorf("the retry got %d, want %d", a.status, c.retry)
+			if a := s.Post(); a.Status != c.retry {
+				t.Errorf("the retry got %d, want %d", a.Status, c.retry)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package httpguard_test
+package normalize_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -65,16 +66,16 @@ func TestOpaquePartIsNotComparable(t *testing.T) {
 		"file":         {"Content-Disposition: form-data; name=f; filename=a.pdf\r\nContent-Type: application/pdf\r\n\r\n%d", "mismatch"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			send := func(n int) answer {
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			send := func(n int) guardtest.Answer {
 				body := "--x\r\n" + fmt.Sprintf(c.part, n) + "\r\n--x\r\n\r\nlast\r\n--x--"
-				r := encodedBody{"multipart/mixed; boundary=x", "", body}.request("/orders")
+				r := guardtest.Post(guardtest.EncodedBody{"multipart/mixed; boundary=x", "", body}, "/orders")
 				r.Header.Set("Idempotency-Key", "k1")
-				return record(s.handler, r)
+				return guardtest.Record(s.Handler, r)
 			}
-			isOrder(t, send(1), false)
-			isOrder(t, send(1), true)
-			wantProblem(t, send(2), http.StatusUnprocessableEntity, c.problem)
+			guardtest.IsOrder(t, send(1), false)
+			guardtest.IsOrder(t, send(1), true)
+			guardtest.WantProblem(t, send(2), http.StatusUnprocessableEntity, c.problem)
 		})
 	}
 }
@@ -85,27 +86,27 @@ func TestTruncatedMultipartIsComparedByteForByte(t *testing.T) {
 	const nested = "--y\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n%s\r\n--y--"
 	for boundary, layout := range map[string]string{"x": "%s", "y": nested} {
 		for n := range len(second) {
-			s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-			send := func(key, body string) answer {
-				r := encodedBody{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(layout, body)}.request("/orders")
+			s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+			send := func(key, body string) guardtest.Answer {
+				r := guardtest.Post(guardtest.EncodedBody{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(layout, body)}, "/orders")
 				r.Header.Set("Idempotency-Key", key)
-				return record(s.handler, r)
+				return guardtest.Record(s.Handler, r)
 			}
-			isOrder(t, send("complete", first+"--x--\r\n"), false)
-			wantProblem(t, send("complete", first+second[:n]), http.StatusUnprocessableEntity, "not-comparable")
-			isOrder(t, send("truncated", first+second[:n]), false)
-			isOrder(t, send("truncated", first+second[:n]), true)
+			guardtest.IsOrder(t, send("complete", first+"--x--\r\n"), false)
+			guardtest.WantProblem(t, send("complete", first+second[:n]), http.StatusUnprocessableEntity, "not-comparable")
+			guardtest.IsOrder(t, send("truncated", first+second[:n]), false)
+			guardtest.IsOrder(t, send("truncated", first+second[:n]), true)
 		}
 	}
 }
 
 func TestEndingsOfCompleteMultipartMatch(t *testing.T) {
-	s := newService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
 	for i, body := range []string{
 		"--x\r\n\r\n1\r\n--x--", "--x\r\n\r\n1\r\n--x--\r\n", "--x\r\n\r\n1\r\n--x-- \t\r\nepilogue", "--x\n\n1\n--x--\n",
 	} {
-		r := encodedBody{"multipart/mixed; boundary=x", "", body}.request("/orders")
+		r := guardtest.Post(guardtest.EncodedBody{"multipart/mixed; boundary=x", "", body}, "/orders")
 		r.Header.Set("Idempotency-Key", "k1")
-		isOrder(t, record(s.handler, r), i > 0)
+		guardtest.IsOrder(t, guardtest.Record(s.Handler, r), i > 0)
 	}
 }

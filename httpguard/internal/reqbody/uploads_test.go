@@ -1,31 +1,17 @@
-package httpguard_test
+package reqbody_test
 
 import (
-	"mime/multipart"
 	"net/http"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
-
-// uploadRequest returns a request with one file and a random boundary.
-func uploadRequest(t *testing.T) *http.Request {
-	var body strings.Builder
-	form := multipart.NewWriter(&body)
-	file, err := form.CreateFormFile("file", "receipt.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	file.Write([]byte("one book"))
-	form.Close()
-	return encodedBody{form.FormDataContentType(), "", body.String()}.request("/orders")
-}
 
 func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 	dir := t.TempDir()
@@ -37,10 +23,10 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 		}
 	}
 	once := func(h http.Handler) http.Handler {
-		return submitOnceOn(t, newMemoryLock(), httpguard.SubmitConfig{}, h)
+		return guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, h)
 	}
 	idempotent := func(h http.Handler) http.Handler {
-		return idempotentOn(t, newGuard(t, memstore.New(nil), idempotency.Config{}), httpguard.IdempotentConfig{KeylessWindow: time.Hour}, h)
+		return guardtest.IdempotentOn(t, guardtest.NewGuard(t, memstore.New(nil), idempotency.Config{}), httpguard.IdempotentConfig{KeylessWindow: time.Hour}, h)
 	}
 	for name, c := range map[string]struct {
 		wrap   func(http.Handler) http.Handler
@@ -54,11 +40,11 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 		"Idempotent, not guarded": {idempotent, "PUT", []string{"k1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, end := range []http.HandlerFunc{created, panics} {
-				r := uploadRequest(t)
+			for _, end := range []http.HandlerFunc{guardtest.Created, guardtest.Panics} {
+				r := guardtest.UploadRequest(t)
 				r.Method, r.Header["Idempotency-Key"] = c.method, c.key
 				parsed := false
-				recorded(c.wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				guardtest.Recorded(c.wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					parsed = r.ParseMultipartForm(0) == nil
 					wantFiles(t, 1)
 					end(w, r)
@@ -71,10 +57,10 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 		})
 	}
 	t.Run("form of outer middleware", func(t *testing.T) {
-		r := uploadRequest(t)
+		r := guardtest.UploadRequest(t)
 		r.Header.Set("Idempotency-Key", "k1")
 		r.ParseMultipartForm(0)
-		isOrder(t, record(once(http.HandlerFunc(created)), r), false)
+		guardtest.IsOrder(t, guardtest.Record(once(http.HandlerFunc(guardtest.Created)), r), false)
 		wantFiles(t, 1)
 	})
 }
@@ -92,17 +78,17 @@ func TestIdempotentRemovesUploadsThatCallbacksParse(t *testing.T) {
 		return s.Sum([]byte(parse(r))), nil
 	}
 	for name, cfg := range map[string]httpguard.IdempotentConfig{"Operation": {Operation: parse}, "Fingerprint": {Fingerprint: parseAndSum}} {
-		for _, end := range []http.HandlerFunc{created, panics} {
-			s := newService(t, cfg, idempotency.Config{})
-			s.create = func(w http.ResponseWriter, r *http.Request) {
+		for _, end := range []http.HandlerFunc{guardtest.Created, guardtest.Panics} {
+			s := guardtest.NewService(t, cfg, idempotency.Config{})
+			s.Create = func(w http.ResponseWriter, r *http.Request) {
 				r.ParseMultipartForm(0)
 				end(w, r)
 			}
-			r := uploadRequest(t)
+			r := guardtest.UploadRequest(t)
 			r.Header.Set("Idempotency-Key", "k1")
-			recorded(s.handler, r)
-			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 || s.runs.Load() != 1 {
-				t.Errorf("%s: %d runs left %v (%v), want one run and no files", name, s.runs.Load(), left, err)
+			guardtest.Recorded(s.Handler, r)
+			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 || s.Runs.Load() != 1 {
+				t.Errorf("%s: %d runs left %v (%v), want one run and no files", name, s.Runs.Load(), left, err)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package httpguard_test
+package submit_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -42,13 +43,13 @@ func TestBurstAcrossInstancesRunsOnce(t *testing.T) {
 }
 
 func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decided map[string]int64) {
-	nodes := newMemoryNodes()
+	nodes := guardtest.NewMemoryNodes()
 	var count atomic.Int64
-	var told decisions
+	var told guardtest.Decisions
 	var instances []http.Handler
 	for range 3 {
-		locker := lockerOn(t, nodes, nil)
-		instances = append(instances, submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true, Decided: told.count},
+		locker := guardtest.LockerOn(t, nodes, nil)
+		instances = append(instances, guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Renew: true, Decided: told.Count},
 			http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				count.Add(1)
 				time.Sleep(4 * time.Second)
@@ -60,11 +61,11 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 	}
 	var all sync.WaitGroup
 	if begun {
-		all.Go(func() { status(instances[0]) })
+		all.Go(func() { guardtest.Status(instances[0]) })
 		time.Sleep(time.Second)
 	}
 	for n := range 200 {
-		all.Go(func() { status(instances[n%3]) })
+		all.Go(func() { guardtest.Status(instances[n%3]) })
 	}
 	all.Wait()
 	decided = map[string]int64{}
@@ -80,31 +81,31 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 		nodes := redlocktest.NewNodes(1)
 		nodes[0].Down()
 		lock := httpguard.Quorum(nodes.Locker(t, redlock.Config{BestEffort: true}))
-		var told decisions
-		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Decided: told.count}, slow(3*time.Second))
+		var told guardtest.Decisions
+		h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Decided: told.Count}, guardtest.Slow(3*time.Second))
 		var all sync.WaitGroup
 		for range 100 {
-			all.Go(func() { status(h) })
+			all.Go(func() { guardtest.Status(h) })
 		}
 		time.Sleep(time.Second)
-		late := record(h, request("POST", "/orders", "{}"))
-		wantProblem(t, late, http.StatusTooManyRequests, "submitted-twice")
-		if after := late.header.Get("Retry-After"); after != "4" {
+		late := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
+		guardtest.WantProblem(t, late, http.StatusTooManyRequests, "submitted-twice")
+		if after := late.Header.Get("Retry-After"); after != "4" {
 			t.Errorf("Retry-After %s", after)
 		}
 		all.Wait()
 		if told[httpguard.Bypassed].Load() != 1 || told[httpguard.Refused].Load() != 100 {
 			t.Errorf("got %d bypassed and %d refused, want 1 and 100", told[httpguard.Bypassed].Load(), told[httpguard.Refused].Load())
 		}
-		if got := status(h); got != http.StatusOK {
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Errorf("after the handler returned: got %d, want 200", got)
 		}
-		go record(h, request("POST", "/slow", "{}"))
+		go guardtest.Record(h, guardtest.Request("POST", "/slow", "{}"))
 		time.Sleep(time.Second)
 		nodes[0].Up()
 		time.Sleep(time.Second)
-		if got := record(h, request("POST", "/slow", "{}")); got.status != http.StatusTooManyRequests {
-			t.Errorf("after the lock recovered: got %d, want 429", got.status)
+		if got := guardtest.Record(h, guardtest.Request("POST", "/slow", "{}")); got.Status != http.StatusTooManyRequests {
+			t.Errorf("after the lock recovered: got %d, want 429", got.Status)
 		}
 		time.Sleep(10 * time.Second)
 	})
@@ -114,19 +115,19 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 // lease is lost.
 func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		lock := newMemoryLock()
-		h := submitOnceOn(t, lock, httpguard.SubmitConfig{Renew: true}, slow(time.Minute))
-		go status(h)
+		lock := guardtest.NewMemoryLock()
+		h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Renew: true}, guardtest.Slow(time.Minute))
+		go guardtest.Status(h)
 		time.Sleep(time.Second)
-		lock.mu.Lock()
-		clear(lock.held)
-		lock.mu.Unlock()
+		lock.Mu.Lock()
+		clear(lock.Held)
+		lock.Mu.Unlock()
 		time.Sleep(20 * time.Second)
-		if got := status(h); got != http.StatusTooManyRequests {
+		if got := guardtest.Status(h); got != http.StatusTooManyRequests {
 			t.Errorf("duplicate: got %d, want 429", got)
 		}
 		time.Sleep(time.Minute)
-		if got := status(h); got != http.StatusOK {
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Errorf("after the handler returned: got %d, want 200", got)
 		}
 	})
@@ -136,19 +137,19 @@ func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 // click must run.
 func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		nodes := newMemoryNodes()
-		locker := lockerOn(t, nodes, nil)
+		nodes := guardtest.NewMemoryNodes()
+		locker := guardtest.LockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
 		for _, n := range nodes {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 10 * time.Millisecond })
 		}
-		var told decisions
-		h := submitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Decided: told.count}, slow(time.Second))
+		var told guardtest.Decisions
+		h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{RequireLock: true, Decided: told.Count}, guardtest.Slow(time.Second))
 		ctx, giveUp := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer giveUp()
-		go h.ServeHTTP(httptest.NewRecorder(), request("POST", "/orders", "{}").WithContext(ctx))
+		go h.ServeHTTP(httptest.NewRecorder(), guardtest.Request("POST", "/orders", "{}").WithContext(ctx))
 		time.Sleep(time.Millisecond)
-		if got := status(h); got != http.StatusOK {
+		if got := guardtest.Status(h); got != http.StatusOK {
 			t.Errorf("%d", got)
 		}
 		if told[httpguard.Abandoned].Load() != 1 || told[httpguard.Admitted].Load() != 1 {
