@@ -21,6 +21,10 @@ func TestEachImportRuleCanFail(t *testing.T) {
 		{"redlock", library + "idempotency", "redlock does not import idempotency"},
 		{"redlock/internal/protocol", library + "internal/redisaddr", "the lock's decisions"}, // indirectly
 		{"idempotency/memstore", "github.com/redis/go-redis/v9", "only redisstore imports go-redis"},
+		{"idempotency", library + "internal/txscope", "only through its Driver"},
+		{"httpguard", library + "idempotency/pgstore", "only pgstore imports txguard"}, // indirectly
+		{"internal/storecall", library + "fingerprint", "the guards' leaves"},
+		{"httpguard/internal/recorder", library + "idempotency", "mechanisms know no Guard"},
 		{"redlock/internal/lane", library + "redlock/internal/protocol", "lane, protocol and redisnode"},
 		{"redlock/internal/redisnode", library + "redlock/internal/lane", "lane, protocol and redisnode"},
 		{"redlock/internal/round", library + "internal/harness/poll", "imports the harness"}, // through redlock
