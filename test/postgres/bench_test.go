@@ -1,11 +1,15 @@
 package postgres
 
 import (
+	"crypto/rand"
 	"fmt"
+	"net/http"
 	"sync/atomic"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
 const parallelism = 8 // goroutines per CPU, all sharing a pool of 20 connections
@@ -45,6 +49,21 @@ func BenchmarkReplayOnPostgreSQL(b *testing.B) {
 			}
 		}
 	})
+}
+
+// BenchmarkTxMiddleware measures first requests and replays through a transactional guard.
+func BenchmarkTxMiddleware(b *testing.B) {
+	s := newShop(b, directDrivers[0])
+	h := protect(b, s.guard(b, 4, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, s.createOrder)
+	for name, key := range map[string]func() string{"first": rand.Text, "replay": func() string { return "same" }} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				if w := post(h, key()); w.Code != http.StatusCreated {
+					b.Fatalf("%d %s", w.Code, w.Body)
+				}
+			}
+		})
+	}
 }
 
 // BenchmarkBareInsertAndUpdate measures the baseline: one INSERT and one UPDATE

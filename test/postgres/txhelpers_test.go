@@ -120,7 +120,7 @@ func forEachShop(t *testing.T, drivers []txDriver, test func(*testing.T, *shop))
 }
 
 // guard returns a transactional guard with a pool of its own.
-func (s *shop) guard(t *testing.T, conns int, c pgstore.TxConfig) *idempotency.Guard {
+func (s *shop) guard(t testing.TB, conns int, c pgstore.TxConfig) *idempotency.Guard {
 	t.Helper()
 	return s.guardOn(t, s.pool(t, conns), c)
 }
@@ -133,7 +133,7 @@ func (s *shop) pool(t testing.TB, conns int) txPool {
 	return pool
 }
 
-func (s *shop) guardOn(t *testing.T, pool txPool, c pgstore.TxConfig) *idempotency.Guard {
+func (s *shop) guardOn(t testing.TB, pool txPool, c pgstore.TxConfig) *idempotency.Guard {
 	t.Helper()
 	c.Table = s.schema + ".idempotency_record"
 	if c.StoreTimeout == 0 {
