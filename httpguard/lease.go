@@ -38,7 +38,7 @@ func (leasePolicy) judge(ctx context.Context, x *exchange, run *Run) (idempotenc
 	if effect := x.decideEffect(run, status); effect != Final {
 		return idempotency.Result{}, failureOf(ctx, effect, statusError(status))
 	}
-	if status >= http.StatusBadRequest && run.effect != Final { // may only report the loss of the lease
+	if status >= http.StatusBadRequest && run.effect != Final { // the lease's loss may have caused this status
 		return x.encodeResponse(), guardcall.ErrReject
 	}
 	return x.encodeResponse(), nil

@@ -40,7 +40,7 @@ func (c *Caller) Do(ctx context.Context, operation, name string, p Policy, call 
 // that timed out may still finish, so tries must not return values through a shared variable.
 func Query[T any](ctx context.Context, c *Caller, operation, name string, p Policy, call func(context.Context) (T, error)) (T, error) {
 	begun := c.Clock.Now()
-	pause := p.Timeout / 64
+	pause := p.Timeout / 64 // between two tries; it quadruples after each
 	for try := 1; ; try++ {
 		left := p.Timeout - c.Clock.Now().Lower(begun)
 		if try < p.Tries {

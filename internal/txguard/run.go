@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
-// uncertainHold is how long locks outlast a commit that was not confirmed.
+// uncertainHold is how long locks outlast an unconfirmed commit, which the server may still be running.
 const uncertainHold = 5 * time.Second
 
 // Start returns the operation's context, which carries its scope.
@@ -75,7 +75,7 @@ func (s *session) releaseLocks() {
 func (s *session) review(result idempotency.Result, err error) error {
 	defer s.scope.cancel(nil)
 	s.scope.markReturned()
-	timedOut := s.scope.ctx.Err() != nil // unless a lease has ended, which is checked afterward
+	timedOut := s.scope.ctx.Err() != nil // or a lock of Hold was lost, which takes precedence below
 	forbidden := s.scope.checkCommit()
 	failed := err != nil && err != guardcall.ErrReject
 	switch {

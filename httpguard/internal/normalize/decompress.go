@@ -88,8 +88,8 @@ func newDecompressor(coding string, in *bytes.Reader) (out io.Reader, status dec
 	return out, decompressed
 }
 
-// Decompressor returns a reader that decodes body. It reports false unless body is in coding, which
-// must be gzip or deflate.
+// Decompressor returns a reader that decodes body, for a replayed response. It reports false unless
+// body is in coding, which must be gzip or deflate.
 func Decompressor(coding string, body []byte) (io.Reader, bool) {
 	out, status := newDecompressor(coding, bytes.NewReader(body))
 	return out, status == decompressed
