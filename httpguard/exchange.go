@@ -69,8 +69,7 @@ func (x *exchange) do(next http.Handler) {
 	ctx, cleanUp := x.policy.prepare(x)
 	defer cleanUp()
 	result, info, err := x.guard.DoWith(ctx, x.request, x.options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		run := x.runHandler(ctx, ex, next)
-		return x.policy.judge(ctx, x, run)
+		return x.policy.judge(ctx, x, x.runHandler(ctx, ex, next))
 	})
 
 	switch {

@@ -124,8 +124,8 @@ func (c *Call) execute(ctx context.Context, claim Claim, fn Func) (Result, Info,
 	return end.Result, info, maskNoEffect(end.Err)
 }
 
-// run calls fn with the context running. It then finishes the session with the context detached, and
-// calls the Ran hook, even if fn panics.
+// run calls fn, and then finishes the session and calls the Ran hook, even if fn panics. Only fn gets
+// running, which ends with the ownership.
 func (c *Call) run(detached, running context.Context, fn Func) (end Ending) {
 	begun := c.Config.Clock.Now()
 	// Overwrite errPanicked instead of calling recover, to keep a panic's stack trace and detect runtime.Goexit.
@@ -138,7 +138,7 @@ func (c *Call) run(detached, running context.Context, fn Func) (end Ending) {
 		}
 		if hook := c.Config.Trace.Ran; hook != nil {
 			hook(RunEvent{
-				Operation: c.Key.Operation, Key: c.Key.Digest(), Attempt: c.ex.Attempt, Takeover: c.ex.Takeover, Degraded: c.ex.Degraded,
+				Operation: c.ex.Key.Operation, Key: c.Key.Digest(), Attempt: c.ex.Attempt, Takeover: c.ex.Takeover, Degraded: c.ex.Degraded,
 				Elapsed: elapsed, Err: err, Stored: end.StoreErr == nil, NoEffect: hadNoEffect(err), Context: detached,
 			})
 		}

@@ -124,5 +124,5 @@ func (c *Config) defaultRetry() storecall.Policy {
 	return storecall.Policy{Tries: 3, Timeout: c.StoreTimeout}
 }
 
-// replyGrace returns the storecall.Caller.Grace for c, which is short beside leaseMargin.
+// replyGrace returns how long to wait for a store call after its context is done: little beside leaseMargin.
 func (c *Config) replyGrace() time.Duration { return min(50*time.Millisecond, leaseMargin(c.Lease)/2) }

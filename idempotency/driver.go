@@ -27,7 +27,7 @@ type Driver interface {
 }
 
 // A Session is a [Driver]'s side of one [Call]. The Guard calls Claim, and repeats it while it waits
-// as a duplicate. To execute the operation, it then calls Start, Finish and Close, even after a panic.
+// as a duplicate. To execute the operation, it calls Start, Finish if the operation ran, and always Close.
 type Session interface {
 	// Claim tries to make r.Owner the owner of the record. polling says that a duplicate is waiting.
 	Claim(ctx context.Context, r ClaimRequest, polling bool) (Claim, error)
@@ -38,15 +38,15 @@ type Session interface {
 	// PollGroup returns what duplicates with one key must have in common to share their polls.
 	PollGroup() fingerprint.Print
 
-	// Retained returns how long the record that the poll last found in progress is certain to be
-	// kept after that poll, unless its owner frees it. outage says that a later poll has failed.
+	// Retained returns how long after a poll its record is certain to be kept, unless the owner
+	// frees it. last is that poll's result, InProgress. outage says that a later poll has failed.
 	Retained(last Claim, outage bool) time.Duration
 
 	// Start returns the execution's context, which ends with the ownership or after ExecTimeout. If
 	// the operation must not run because of earlier attempts, it returns the call's ending instead.
 	Start(ctx context.Context, claim Claim) (context.Context, *Ending)
 
-	// Finish stores the outcome of an execution that has returned result and err.
+	// Finish stores the outcome of an execution that has returned result and err, or has panicked.
 	Finish(ctx context.Context, result Result, err error) Ending
 
 	// Close frees what Start has taken, and runs whatever must follow the stored outcome.

@@ -55,7 +55,7 @@ func (l *lease) takeOver(ctx context.Context, before Record) *Ending {
 // Finish stops the renewal, and stores the outcome.
 func (l *lease) Finish(ctx context.Context, result Result, err error) Ending {
 	if cause := context.Cause(l.running); errors.Is(err, context.Canceled) && cause != nil && !errors.Is(err, cause) {
-		err = fmt.Errorf("%w: %w", err, cause) // libraries report only that the context was canceled
+		err = fmt.Errorf("%w: %w", err, cause) // database drivers report only that the context was canceled
 	}
 	l.stopRenewal()
 	end := Ending{Result: result, Err: err}
@@ -75,7 +75,7 @@ func (l *lease) Finish(ctx context.Context, result Result, err error) Ending {
 	return end
 }
 
-// Close stops the renewal, in case Finish has panicked on the operation's error.
+// Close stops the renewal, in case the Is or Unwrap method of the operation's error has panicked.
 func (l *lease) Close() { l.stopRenewal() }
 
 // complete stores r as the result, which marks the record SUCCESS. succeeded says that this

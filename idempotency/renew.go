@@ -144,6 +144,6 @@ func (r *renewer) lapseError() error {
 func (r *renewer) reportLoss(ctx context.Context, err error) {
 	r.end(err)
 	if hook := r.Config.Trace.Lost; hook != nil {
-		hook(LostEvent{Operation: r.Key.Operation, Key: r.Key.Digest(), Attempt: r.ex.Attempt, Err: err, Context: ctx})
+		hook(LostEvent{Operation: r.ex.Key.Operation, Key: r.Key.Digest(), Attempt: r.ex.Attempt, Err: err, Context: ctx})
 	}
 }

@@ -1,5 +1,4 @@
-// Package guardcall defines what middleware can ask of one call of an idempotency.Guard. It is
-// internal, so that applications cannot ask the same.
+// Package guardcall defines what this module's middleware can ask of one call of an idempotency.Guard.
 package guardcall
 
 import (

@@ -23,7 +23,7 @@ func (s *session) Start(ctx context.Context, _ idempotency.Claim) (context.Conte
 
 // Finish commits the operation's writes and result, commits only the result, or rolls back.
 func (s *session) Finish(ctx context.Context, result idempotency.Result, err error) idempotency.Ending {
-	defer s.Undo(ctx) // in case review panics on the operation's error
+	defer s.Undo(ctx) // in case err's Is or Unwrap method panics
 	err = s.review(result, err)
 	tx := s.tx
 	s.tx = nil

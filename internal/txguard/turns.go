@@ -186,7 +186,7 @@ func (s *session) awaitGrant(ctx context.Context, w *turnWaiter, d time.Duration
 	case <-w.granted:
 	case <-timer.C():
 	case <-ctx.Done():
-	case <-s.caller.Done(): // a claim that has not been sent needs no claimGrace
+	case <-s.caller.Done(): // ctx may outlast the caller, which only a claim in flight needs
 	}
 	return cmp.Or(s.caller.Err(), ctx.Err())
 }

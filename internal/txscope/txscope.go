@@ -1,6 +1,5 @@
-// Package txscope finds a guarded operation's transaction in its context, and defines the errors
-// that keep it from committing. Package txguard implements the [Scope], and pgstore, httpguard and
-// redlock use it.
+// Package txscope finds a guarded operation's transaction in its context, for pgstore, httpguard and
+// redlock. It also defines the errors that keep it from committing. Package txguard implements [Scope].
 package txscope
 
 import (

@@ -71,7 +71,7 @@ type State struct {
 	Header     http.Header // the headers when the status was set
 	Limit      int64       // as passed to New or NewTx
 	Silent     bool        // the handler has neither written nor flushed
-	Sent       bool        // the response has exceeded the limit, and is being streamed
+	Sent       bool        // sending has begun, which before Finish means that the limit was exceeded
 	Overflowed bool        // the response has exceeded the limit, and a write has failed
 	Truncated  bool        // the body is shorter than its Content-Length
 	FailedLate bool        // a later status was 500, as from middleware that has recovered a panic
@@ -210,7 +210,7 @@ func (r *writer) isTruncated() bool {
 func (r *writer) isSilent() bool { return !r.answered && r.flushedAt < 0 }
 
 // Abort discards the buffered response of a handler that panicked. It passes later writes to the
-// client, because a router that recovers from the panic writes its error to the recorder.
+// client, because a router that recovers from the panic writes its error to the handler's writer.
 func (r *Recorder) Abort() {
 	r.passThrough = true
 	if r.neverStream { // the transaction is rolled back

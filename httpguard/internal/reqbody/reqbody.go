@@ -41,7 +41,7 @@ func Buffer(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *http.
 	return body, buffered, nil
 }
 
-// A Body is a request body that Buffer has read into memory.
+// A Body is a request body that is held in memory.
 type Body struct {
 	*bytes.Reader
 	all []byte // the whole body, however much of it has been read

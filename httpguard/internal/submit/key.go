@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
 )
 
-// Key returns a request's lock key: a prefix, the user, r's method, the path target with r's query, and a
+// Key returns a request's lock key: a prefix, the user, r's method, target (a path) and r's query, and a
 // digest of intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
 // and method are escaped and the digest has a fixed length. All versions must use the same key.
 func Key(user string, r *http.Request, target string, intent []byte) string {
