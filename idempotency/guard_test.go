@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/guardcall"
 )
 
 func TestRetryReplaysFirstResult(t *testing.T) {
@@ -215,6 +216,9 @@ func TestDoRejectsInvalidRequest(t *testing.T) {
 		if _, _, err := g.Do(t.Context(), r, c.answering("", 0)); !errors.Is(err, idempotency.ErrInvalid) || !strings.Contains(err.Error(), name) || c.runs() != 0 {
 			t.Errorf("%s: %v, %d runs", name, err, c.runs())
 		}
+	}
+	if _, _, err := g.DoWith(t.Context(), asked, guardcall.Options{NoRecord: true}, nil); !errors.Is(err, idempotency.ErrInvalid) {
+		t.Errorf("NoRecord: %v, want ErrInvalid", err)
 	}
 }
 

@@ -78,6 +78,9 @@ func (d leaseDriver) Lister() (Lister, error) {
 }
 
 func (d leaseDriver) Begin(_ context.Context, c *Call) (Session, error) {
+	if c.NoRecord {
+		return nil, invalidf("a call without a record requires a transactional guard")
+	}
 	if c.Window > 0 { // a reply must arrive within the lease
 		c.Config.StoreTimeout = min(c.Config.StoreTimeout, c.Window/2)
 	}
