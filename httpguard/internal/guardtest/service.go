@@ -72,7 +72,8 @@ func (s *Service) ClaimAsCrashedOwner(lease time.Duration) {
 		Key:         idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"},
 		Fingerprint: print, Owner: idempotency.NewToken(), Lease: lease, Retention: 24 * time.Hour, Holder: "dead",
 	})
-	if err != nil || claim.Outcome != idempotency.Created && claim.Outcome != idempotency.Takeover {
+	owned := claim.Outcome == idempotency.Created || claim.Outcome == idempotency.Takeover
+	if err != nil || !owned {
 		s.T.Fatalf("claim: %v, %v", claim.Outcome, err)
 	}
 }
