@@ -36,7 +36,7 @@ func (a access) CheckKeyWithSuffix(key, suffix string) error {
 	return a.l.checkKeyWithSuffix(key, suffix)
 }
 
-func (a access) CheckOutsideTx(ctx context.Context) error { return a.l.checkOutsideTx(ctx) }
+func (a access) CheckOutsideTx(ctx context.Context) error { return checkOutsideTx(ctx) }
 
 // Retries returns the failed calls of jobs.Once, which tell a retry from a new tick.
 func (a access) Retries() *jobcall.Retries { return &a.l.jobRetries }
@@ -132,7 +132,6 @@ func (a access) WithoutNotice() *Locker {
 // is never renewed, but only has to stay valid until the job's own lock is acquired.
 func (a access) ForClaims(hold time.Duration) *Locker {
 	derived := a.l.WithoutFencing()
-	derived.forClaims = true
 	derived.ttl = min(hold, a.l.cfg.MaxTTL)
 	derived.nodeTimeout, derived.notice = min(derived.nodeTimeout, derived.ttl/2), protocol.Notice(derived.ttl)
 	return derived

@@ -73,9 +73,12 @@ func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string
 		}
 		return buildErr
 	}
-	err := locker.WithMaxWait(250*time.Millisecond).TryDo(ctx, "build:"+key, fill)
+	wait, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a guarded handler may not lock with ctx
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	err := locker.WithMaxWait(250*time.Millisecond).TryDo(wait, "build:"+key, fill)
 	if !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) {
-		err = locker.WithMaxWait(5*time.Second).Do(ctx, "build:"+key, fill)
+		err = locker.WithMaxWait(5*time.Second).Do(wait, "build:"+key, fill)
 	}
 	switch {
 	case redlock.Ran(err):

@@ -7,8 +7,8 @@ import (
 )
 
 // A transactional guard commits after its operation has returned. A lock that the operation
-// releases is therefore free before the commit, and its next holder reads stale data. Fenced leases
-// are exempt from both checks, because fence.Table.Claim locks a row until the commit.
+// releases is therefore free before the commit, and its next holder reads stale data. No Locker
+// is exempt from the two checks: neither BestEffort nor a fencing token shows that the data is safe.
 const (
 	lockedInTx = txscope.HoldMistake("asked for a lock that would end before its transaction commits: call pgstore.Hold instead; " +
 		"if the lock protects no data of the transaction, pass context.WithoutCancel(ctx), and limit the wait with WithMaxWait")
@@ -18,10 +18,7 @@ const (
 // checkOutsideTx returns ErrInvalid if ctx is known to end with the running operation of a
 // transactional guard. It then also forces a rollback, so that the operation cannot take the
 // refusal for a held lock, or continue without the lock.
-func (l *Locker) checkOutsideTx(ctx context.Context) error {
-	if l.fenced || l.forClaims || l.cfg.BestEffort {
-		return nil
-	}
+func checkOutsideTx(ctx context.Context) error {
 	scope := txscope.From(ctx)
 	if scope == nil {
 		return nil
@@ -34,11 +31,11 @@ func (l *Locker) checkOutsideTx(ctx context.Context) error {
 	return invalidf("%v", lockedInTx)
 }
 
-// forbidTx returns ctx for a function that runs under l. If ctx belongs to a transactional
+// forbidTx returns ctx for a function that runs under a lock. If ctx belongs to a transactional
 // guard, getting the transaction from the result forces a rollback.
-func (l *Lease) forbidTx(ctx context.Context) context.Context {
+func forbidTx(ctx context.Context) context.Context {
 	scope := txscope.From(ctx)
-	if scope == nil || l.locker.fenced {
+	if scope == nil {
 		return ctx
 	}
 	return txscope.With(ctx, lockedScope{scope})

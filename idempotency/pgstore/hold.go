@@ -14,12 +14,12 @@ import (
 //
 //	leases, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42")
 //
-// Inside an operation, the Guard refuses other locks in two ways, unless their leases have fencing tokens:
+// Inside an operation, the Guard refuses other locks in two ways, whatever their Locker's settings:
 //
 //   - Acquiring with the operation's context fails with redlock.ErrInvalid, and forces a rollback.
-//     Exempt are a BestEffort Locker, a context that may outlive the operation, and code that runs
-//     after it. For a lock that protects no data of the transaction, pass context.WithoutCancel(ctx),
-//     and limit the wait with WithMaxWait.
+//     Exempt are a context that may outlive the operation, and code that runs after it. For a lock
+//     that protects no data of the transaction, pass context.WithoutCancel(ctx), and limit the wait
+//     with WithMaxWait.
 //   - Calling [Tx] or [TxPgx] with the context that Locker.Do gave its function forces a rollback.
 //
 // Call Hold before reading the data that the lock protects, and while no Rows are open. The leases

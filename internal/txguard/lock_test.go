@@ -81,17 +81,26 @@ var acquireForms = map[string]func(context.Context, *redlock.Locker) error{
 	},
 }
 
-// forEachDoForm runs test for each of doForms, with a new Locker that has cfg and supports readers.
-func forEachDoForm(t *testing.T, cfg redlock.Config, test func(*testing.T, *holdFixture, lockForm)) {
-	cfg.Fair = true
-	for name, form := range doForms {
-		t.Run(name, func(t *testing.T) {
-			testHold(t, func(t *testing.T, f *holdFixture) {
-				f.locker = redlocktest.NewNodes(3).Locker(t, cfg)
-				test(t, f, form)
-			})
-		})
+// forEachKind runs test with each kind of Locker.
+func forEachKind(t *testing.T, test func(*testing.T, redlock.Config)) {
+	for name, cfg := range map[string]redlock.Config{"default": {}, "BestEffort": {BestEffort: true}, "Fenced": {Fenced: true}} {
+		cfg.Fair = true // for readers
+		t.Run(name, func(t *testing.T) { test(t, cfg) })
 	}
+}
+
+// forEachDoForm runs test for each of doForms, with a new Locker of each kind.
+func forEachDoForm(t *testing.T, test func(*testing.T, *holdFixture, lockForm)) {
+	forEachKind(t, func(t *testing.T, cfg redlock.Config) {
+		for name, form := range doForms {
+			t.Run(name, func(t *testing.T) {
+				testHold(t, func(t *testing.T, f *holdFixture) {
+					f.locker = redlocktest.NewNodes(3).Locker(t, cfg)
+					test(t, f, form)
+				})
+			})
+		}
+	})
 }
 
 func useTx(ctx context.Context) error {
@@ -127,48 +136,31 @@ func (f *holdFixture) wantRefusal(t *testing.T, lock func(context.Context) error
 }
 
 func TestLockWithOperationsContextIsRefused(t *testing.T) {
-	forEachDoForm(t, redlock.Config{}, func(t *testing.T, f *holdFixture, form lockForm) {
+	forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
 		f.wantRefusal(t, func(ctx context.Context) error { return form(ctx, f.locker, useTx) })
 		wantError(t, form(t.Context(), f.locker, succeed), nil) // the refusal has left no lock, claim or record
 	})
-	for name, acquire := range acquireForms {
-		t.Run(name, func(t *testing.T) {
-			testHold(t, func(t *testing.T, f *holdFixture) {
-				locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{Fair: true})
-				f.wantRefusal(t, func(ctx context.Context) error { return acquire(ctx, locker) })
+	forEachKind(t, func(t *testing.T, cfg redlock.Config) {
+		for name, acquire := range acquireForms {
+			t.Run(name, func(t *testing.T) {
+				testHold(t, func(t *testing.T, f *holdFixture) {
+					locker := redlocktest.NewNodes(3).Locker(t, cfg)
+					f.wantRefusal(t, func(ctx context.Context) error { return acquire(ctx, locker) })
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 func TestLockWithChildOfOperationsContextIsRefused(t *testing.T) {
 	type key struct{}
 	testHold(t, func(t *testing.T, f *holdFixture) {
-		cache := redlocktest.NewNodes(1).Locker(t, redlock.Config{BestEffort: true})
-		f.wantRefusal(t, func(ctx context.Context) (refusal error) {
+		f.wantRefusal(t, func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(struct{ context.Context }{ctx}, time.Second)
 			defer cancel()
-			cache.Do(&struct{ context.Context }{context.WithValue(ctx, key{}, 1)}, "outer", func(ctx context.Context, _ *redlock.Lease) error {
-				refusal = f.locker.Do(ctx, "a", withLease(useTx))
-				return nil
-			})
-			return refusal
+			return f.locker.Do(&struct{ context.Context }{context.WithValue(ctx, key{}, 1)}, "a", withLease(useTx))
 		})
 	})
-}
-
-func TestLockWithoutFencingTokenIsRefused(t *testing.T) {
-	withoutFencing := func(ctx context.Context, l *redlock.Locker, fn func(context.Context) error) error {
-		return l.WithoutFencing().Do(ctx, "a", withLease(fn))
-	}
-	for _, form := range []lockForm{withoutFencing, doForms["DoShared"]} {
-		testHold(t, func(t *testing.T, f *holdFixture) {
-			locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{Fenced: true, Fair: true})
-			f.wantRefusal(t, func(ctx context.Context) error { return form(ctx, locker, useTx) })
-			err := operate(t.Context(), f.guard, func(ctx context.Context) error { return form(context.WithoutCancel(ctx), locker, useTx) })
-			wantError(t, err, idempotency.ErrInvalid)
-		})
-	}
 }
 
 // A job that is not due takes no lock, so the mistake would otherwise show only on some calls.
@@ -187,21 +179,17 @@ type frameworkContext struct{ context.Context }
 func (frameworkContext) Done() <-chan struct{} { return nil }
 func (frameworkContext) Err() error            { return nil }
 
-// exemptions holds the ways to get a lock inside an operation without fencing.
-var exemptions = map[string]struct {
-	cfg    redlock.Config
-	derive func(context.Context) context.Context
-}{
-	"BestEffort":    {redlock.Config{BestEffort: true}, func(ctx context.Context) context.Context { return ctx }},
-	"WithoutCancel": {redlock.Config{}, context.WithoutCancel},
-	"framework":     {redlock.Config{}, func(ctx context.Context) context.Context { return frameworkContext{ctx} }},
+// detachers holds the ways to get a lock inside an operation without Hold.
+var detachers = map[string]func(context.Context) context.Context{
+	"WithoutCancel": context.WithoutCancel,
+	"framework":     func(ctx context.Context) context.Context { return frameworkContext{ctx} },
 }
 
 func TestTxUnderLockRollsBack(t *testing.T) {
-	for name, e := range exemptions {
+	for name, detach := range detachers {
 		t.Run(name, func(t *testing.T) {
-			forEachDoForm(t, e.cfg, func(t *testing.T, f *holdFixture, form lockForm) {
-				err := operate(t.Context(), f.guard, func(ctx context.Context) error { return form(e.derive(ctx), f.locker, useTx) })
+			forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
+				err := operate(t.Context(), f.guard, func(ctx context.Context) error { return form(detach(ctx), f.locker, useTx) })
 				wantAdvice(t, err, idempotency.ErrInvalid, "pgstore.Hold")
 				f.db.wantEvents(t, "write rollback")
 			})
@@ -210,11 +198,11 @@ func TestTxUnderLockRollsBack(t *testing.T) {
 }
 
 func TestLockThatProtectsNoDataCommits(t *testing.T) {
-	for name, e := range exemptions {
+	for name, detach := range detachers {
 		t.Run(name, func(t *testing.T) {
-			forEachDoForm(t, e.cfg, func(t *testing.T, f *holdFixture, form lockForm) {
+			forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
 				wantError(t, operate(t.Context(), f.guard, func(ctx context.Context) error {
-					detached, cancel := context.WithTimeout(e.derive(ctx), time.Second)
+					detached, cancel := context.WithTimeout(detach(ctx), time.Second)
 					defer cancel()
 					err := form(detached, f.locker, func(locked context.Context) error {
 						pgstore.AfterCommit(locked, f.db.logging("event"))
@@ -228,23 +216,8 @@ func TestLockThatProtectsNoDataCommits(t *testing.T) {
 	}
 }
 
-func TestFencedLockMayUseTx(t *testing.T) {
-	for name, form := range doForms {
-		if name == "DoShared" { // a reader has no fencing token
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			testHold(t, func(t *testing.T, f *holdFixture) {
-				locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{Fenced: true})
-				wantError(t, operate(t.Context(), f.guard, func(ctx context.Context) error { return form(ctx, locker, useTx) }), nil)
-				f.db.wantEvents(t, "write commit")
-			})
-		})
-	}
-}
-
 func TestLockAfterCommitIsGranted(t *testing.T) {
-	forEachDoForm(t, redlock.Config{}, func(t *testing.T, f *holdFixture, form lockForm) {
+	forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
 		wantError(t, operate(t.Context(), f.guard, func(ctx context.Context) error {
 			pgstore.AfterCommit(ctx, func(ctx context.Context) {
 				wantError(t, form(ctx, f.locker, func(context.Context) error { f.db.log("locked"); return nil }), nil)
@@ -256,7 +229,7 @@ func TestLockAfterCommitIsGranted(t *testing.T) {
 }
 
 func TestLockInsideGuardWithStoreIsGranted(t *testing.T) {
-	forEachDoForm(t, redlock.Config{}, func(t *testing.T, f *holdFixture, form lockForm) {
+	forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
 		guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
 		wantError(t, err, nil)
 		wantError(t, operate(t.Context(), guard, func(ctx context.Context) error { return form(ctx, f.locker, succeed) }), nil)
@@ -264,7 +237,7 @@ func TestLockInsideGuardWithStoreIsGranted(t *testing.T) {
 }
 
 func TestGuardInsideLockCommits(t *testing.T) {
-	forEachDoForm(t, redlock.Config{}, func(t *testing.T, f *holdFixture, form lockForm) {
+	forEachDoForm(t, func(t *testing.T, f *holdFixture, form lockForm) {
 		var earlier context.Context // as in a goroutine that an earlier request has started
 		wantError(t, operate(t.Context(), f.guard, func(ctx context.Context) error {
 			earlier = context.WithoutCancel(ctx)

@@ -183,19 +183,20 @@ func TestHoldKeepsConnectionWhenItsContextExpires(t *testing.T) {
 	})
 }
 
-// The claim's row lock lasts until the commit, so it does not matter that Do releases earlier.
-func TestDoWithFenceClaimOnTxKeepsStockExact(t *testing.T) {
+// The claim's row lock lasts until the commit, so it does not matter that the lease ends earlier.
+func TestDetachedAcquireWithFenceClaimKeepsStockExact(t *testing.T) {
 	s, locker := newShop(t, directDrivers[0]), patientLocker(t)
 	s.addStock(t)
 	run(t, "SET LOCAL search_path = "+s.schema+";"+fence.Schema)
 	s.dsn += " search_path=" + s.schema
 	h := protect(t, s.guard(t, 5, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
-		respondWithOrder(w, "", locker.Do(r.Context(), "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
-			if err := fence.Table("").Claim(ctx, pgstore.Tx(ctx), lease.Key(), lease.Fence()); err != nil {
-				return err
-			}
-			return s.sell(ctx, "")
-		}))
+		ctx := r.Context()
+		lease, err := locker.Acquire(context.WithoutCancel(ctx), "stock:42")
+		if err == nil {
+			defer lease.Release(ctx)
+			err = errors.Join(fence.Table("").Claim(ctx, pgstore.Tx(ctx), lease.Key(), lease.Fence()), s.sell(ctx, ""))
+		}
+		respondWithOrder(w, "", err)
 	})
 	concurrently(20, func() { wantResponse(t, post(h, ""), 201, "") })
 	s.wantSold(t, 20)
