@@ -11,16 +11,19 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard/internal/normalize"
 )
 
-// Key returns a request's lock key: a prefix, the user, r's method, target (a path) and r's query, and a
-// digest of intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user
-// and method are escaped and the digest has a fixed length. All versions must use the same key.
+// Key returns a request's lock key: a prefix, the user, r's method, target (a path), and a digest of r's query
+// and of intent, the result of SubmitConfig.Intent. The parts are unambiguous because colons in the user and
+// method are escaped, a question mark shows that there is a query, and the digest has a fixed length. The key is
+// a stored format.
 func Key(user string, r *http.Request, target string, intent []byte) string {
-	if query := normalize.Query(r.URL.RawQuery); query != "" {
-		target += "?" + query
+	digest := sha256.New()
+	if query := normalize.Query(r.URL.RawQuery); query != "" { // it may hold a secret, and keys appear in logs
+		target += "?"
+		fmt.Fprintf(digest, "%d:%s", len(query), query)
 	}
-	sum := sha256.Sum256(intent)
+	digest.Write(intent)
 	return "submit:" + escapeKeyPart(user, "%:{}") + ":" + escapeKeyPart(r.Method, "%:{}") + ":" +
-		escapeKeyPart(target, "{}") + ":" + hex.EncodeToString(sum[:8])
+		escapeKeyPart(target, "{}") + ":" + hex.EncodeToString(digest.Sum(nil)[:8])
 }
 
 // DefaultIntent is the default SubmitConfig.Intent. It returns the whole body, normalized as by

@@ -20,8 +20,8 @@ func TestSubmitKeyHasItsDocumentedForm(t *testing.T) {
 			"submit:u1001:POST:/orders:a8ab397176bbd8ce"},
 		{"u1001", "POST", "/orders", "", "", "submit:u1001:POST:/orders:44136fa355b3678a"},
 		{"u1001", "POST", "/orders", "application/problem+json; charset=utf-8", " { } ", "submit:u1001:POST:/orders:44136fa355b3678a"},
-		{"u1001", "DELETE", "/a%2Fb/c:d?b=2&a=1&a=0", "", "", "submit:u1001:DELETE:/a%2Fb/c:d?a=1&a=0&b=2:44136fa355b3678a"},
-		{"a:b%{é}", "POST", "/{x}?{y}", "", "", "submit:a%3Ab%25%7B%C3%A9%7D:POST:/%7Bx%7D?%7By%7D:44136fa355b3678a"},
+		{"u1001", "DELETE", "/a%2Fb/c:d?b=2&a=1&a=0", "", "", "submit:u1001:DELETE:/a%2Fb/c:d?:f9fd3f03b5630a4d"},
+		{"a:b%{é}", "POST", "/{x}?{y}", "", "", "submit:a%3Ab%25%7B%C3%A9%7D:POST:/%7Bx%7D?:5488aec45d62a254"},
 		{long, "POST", "/", "", "", "submit:%~36868c95693f7961e19205254a6e613547eeb4375b384159e91a462f70e8af26:POST:/:44136fa355b3678a"},
 	} {
 		r := guardtest.Request(c.method, c.target, c.body)
