@@ -61,8 +61,8 @@
 //
 // [SubmitOnce] is for services that have only a lock. It rejects duplicates with
 // status 429, until the handler returns or the configured window ends. If both
-// middlewares wrap one handler, in either order, Idempotent guards POST and PATCH
-// requests that have a key and SubmitOnce guards the rest.
+// middlewares wrap one handler, put Idempotent outside. It then guards POST and
+// PATCH requests that have a key, and SubmitOnce guards the rest.
 //
 // Neither replaces a unique constraint in the database, which still applies if
 // the store loses records, or a fencing token, which lets the database reject

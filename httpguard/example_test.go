@@ -59,7 +59,6 @@ func ExampleSubmitOnce() {
 	once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{
 		Principal: user,
 		Window:    true, // also reject a click that follows a quick response
-		Keyed:     true, // the route has no Idempotent
 		Decided: func(r *http.Request, d httpguard.Decision, err error) {
 			if d == httpguard.Unavailable {
 				log.Print("responding with 503: ", err) // also record a metric and alert on it

@@ -95,7 +95,7 @@ func (x *exchange) runHandler(ctx context.Context, ex *idempotency.Execution, ne
 	if ex.Degraded {
 		x.rec.Writer().Header().Set(degradedHeader, "true")
 	}
-	run := &Run{Execution: ex}
+	run := &Run{Execution: ex, keyed: !x.keyless}
 	//lint:ignore SA1029 see runKey
 	reqbody.ServeCopy(next, x.rec.Writer(), x.r.WithContext(context.WithValue(ctx, runKey, run)))
 	returned = true

@@ -58,6 +58,7 @@ type Run struct {
 	// unavailable and only the handler's database can prevent duplicate effects.
 	*idempotency.Execution
 	effect Effect // the outcome that the handler declared through Means; zero if it has not
+	keyed  bool   // the request is guarded by its idempotency key
 }
 
 // RunOf returns the [Run] associated with a handler's context, or nil if the

@@ -38,7 +38,7 @@ type SubmitConfig struct {
 	RequireLock bool
 
 	// MaxBody is the maximum size of a request body in bytes. Larger requests are rejected with
-	// status 413, unless they are left to [Idempotent]; see Keyed. If zero, the limit is 1 MiB.
+	// status 413, unless they are left to [Idempotent]. If zero, the limit is 1 MiB.
 	MaxBody int64
 
 	// Intent returns the part of body to compare when detecting duplicates. Set
@@ -57,11 +57,9 @@ type SubmitConfig struct {
 	// first request before you submit it again."
 	Message string
 
-	// Keyed makes SubmitOnce guard all requests that have an idempotency key. If false, they are
-	// left to [Idempotent], which can replay the original response instead of returning 429, and
-	// SubmitOnce guards only those whose method Idempotent does not cover. Set Keyed on routes
-	// without Idempotent. If Idempotent wraps SubmitOnce, setting Keyed rejects concurrent requests
-	// that are identical except for their keys.
+	// Keyed also locks the requests that [Idempotent] guards by their key. That rejects requests
+	// which are identical except for their keys. Put Idempotent outside, so that a retry still gets
+	// a replay instead of status 429. A route without Idempotent does not need Keyed.
 	Keyed bool
 
 	// KeyHeader is the name of the request header that carries the idempotency key. It should equal

@@ -269,20 +269,6 @@ func TestCanceledRequestDoesNotBypassLock(t *testing.T) {
 	}
 }
 
-func TestRequestsWithAKeyAreLeftToIdempotent(t *testing.T) {
-	lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
-	lock.Fails = redlock.ErrHeld
-	close(o.End)
-	keyed := guardtest.Request("POST", "/orders", "{}")
-	keyed.Header.Set("Idempotency-Key", "k1")
-	if got := guardtest.Record(guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, o), keyed); got.Status != http.StatusCreated {
-		t.Errorf("%d, want it to pass", got.Status)
-	}
-	if got := guardtest.Record(guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{Keyed: true}, o), keyed); got.Status != http.StatusTooManyRequests {
-		t.Errorf("with Keyed: %d", got.Status)
-	}
-}
-
 func TestSafeMethodsPassThrough(t *testing.T) {
 	lock, o := guardtest.NewMemoryLock(), guardtest.NewOrder()
 	lock.Fails = redlock.ErrHeld

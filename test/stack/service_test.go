@@ -61,7 +61,7 @@ func protect(createOrder http.Handler, db *sql.DB, user func(*http.Request) stri
 }
 
 func rejectDuplicates(locker *redlock.Locker, user func(*http.Request) string, t *telemetry.Telemetry) (func(http.Handler) http.Handler, error) {
-	return httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: user, Window: true, Keyed: true, Decided: t.Submitted})
+	return httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{Principal: user, Window: true, Decided: t.Submitted})
 }
 
 // runInstance serves on the listener in file descriptor 3 until SIGTERM. It sets
