@@ -57,8 +57,8 @@ func TestKeyedDuplicateIsRejectedByOneMiddleware(t *testing.T) {
 						},
 						func(h http.Handler) http.Handler { return guardtest.IdempotentOn(t, guard, tt.cfg, h) }, o)
 					send := func() <-chan guardtest.Answer {
-						r := guardtest.Keyed("k1", "{}")
-						r.Method = tt.method
+						r := guardtest.Request(tt.method, "/pay", "{}")
+						r.Header.Set("Idempotency-Key", "k1")
 						return guardtest.StartRequest(h, r)
 					}
 					first, second := send(), send()
@@ -79,4 +79,36 @@ func TestKeyedDuplicateIsRejectedByOneMiddleware(t *testing.T) {
 // randomFingerprint makes every request unique to Idempotent.
 func randomFingerprint(s *fingerprint.Scheme, _ *http.Request, _ []byte) (fingerprint.Print, error) {
 	return s.Sum([]byte(rand.Text())), nil
+}
+
+func TestSecondClickIsLeftToKeylessWindowThatConfirmsIt(t *testing.T) {
+	const window = 2 * time.Second
+	for name, c := range map[string]struct {
+		cfg  httpguard.IdempotentConfig
+		want int
+	}{
+		"window":       {httpguard.IdempotentConfig{KeylessWindow: window}, http.StatusCreated},
+		"no window":    {httpguard.IdempotentConfig{}, http.StatusTooManyRequests},
+		"other method": {httpguard.IdempotentConfig{KeylessWindow: window, Methods: []string{"PUT"}}, http.StatusTooManyRequests},
+		"no principal": {httpguard.IdempotentConfig{KeylessWindow: window, Principal: func(*http.Request) string { return "" }}, http.StatusTooManyRequests},
+		"store down":   {httpguard.IdempotentConfig{KeylessWindow: window, RunDegraded: true}, http.StatusTooManyRequests},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				s := guardtest.NewService(t, c.cfg, idempotency.Config{StoreTimeout: 100 * time.Millisecond})
+				if c.cfg.RunDegraded {
+					guardtest.Down(s)
+				}
+				h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, s.Handler)
+				guardtest.IsOrder(t, guardtest.Record(h, guardtest.Click()), false)
+				for range 2 {
+					time.Sleep(300 * time.Millisecond)
+					if got := guardtest.Record(h, guardtest.Click()).Status; got != c.want {
+						t.Errorf("got %d, want %d", got, c.want)
+					}
+				}
+				s.WantRuns(1)
+			})
+		})
+	}
 }

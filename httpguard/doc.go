@@ -60,7 +60,7 @@
 // again.
 //
 // [SubmitOnce] is for services that have only a lock. It rejects duplicates with
-// status 429, until the handler returns or the configured window ends. If both
+// status 429 while the handler runs, and for at least a second. If both
 // middlewares wrap one handler, put Idempotent outside. It then guards POST and
 // PATCH requests that have a key, and SubmitOnce guards the rest.
 //

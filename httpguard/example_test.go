@@ -58,7 +58,6 @@ func ExampleSubmitOnce() {
 	defer locker.Close(context.Background())
 	once, err := httpguard.SubmitOnce(httpguard.Quorum(locker), httpguard.SubmitConfig{
 		Principal: user,
-		Window:    true, // also reject a click that follows a quick response
 		Decided: func(r *http.Request, d httpguard.Decision, err error) {
 			if d == httpguard.Unavailable {
 				log.Print("responding with 503: ", err) // also record a metric and alert on it

@@ -53,17 +53,17 @@ func (i *idempotent) newExchange(w http.ResponseWriter, r *http.Request, princip
 }
 
 // do takes every guarded request through the same steps: read, identify, execute and answer.
-func (x *exchange) do(next http.Handler) {
+func (x *exchange) do(next http.Handler) idempotency.Info {
 	body, r, ok := bufferOrReject(x.w, x.r, x.MaxBody, x.DocsURL) // a slow client must not hold a connection
 	if !ok {
-		return
+		return idempotency.Info{}
 	}
 	x.r = r
 	defer reqbody.RemoveUploads(r, r.MultipartForm)
 
 	if err := x.identify(body); err != nil {
 		x.fail(notCanonicalProblem(err))
-		return
+		return idempotency.Info{}
 	}
 
 	ctx, cleanUp := x.policy.prepare(x)
@@ -82,6 +82,7 @@ func (x *exchange) do(next http.Handler) {
 	default:
 		x.replay(result)
 	}
+	return info
 }
 
 // runHandler calls next with the recorder and a Run for ex, and returns that Run. A panic discards the buffer.

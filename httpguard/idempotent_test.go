@@ -394,31 +394,37 @@ func TestReplayRequiresAuthorization(t *testing.T) {
 	}
 }
 
-func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
-	lock := guardtest.NewMemoryLock()
-	lock.Released = make(chan string, 1)
-	s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
-	s.Create = guardtest.Answers(http.StatusTooManyRequests) // frees the key
-	h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, s.Handler)
-	heap := func(round int) int {
-		for i := range 3000 {
-			body := fmt.Sprintf("[%d,%d]", round, i)
-			guardtest.Record(h, guardtest.Request("POST", "/orders", body))
-			guardtest.Await(t, lock.Released)
-			guardtest.Record(h, guardtest.Keyed(fmt.Sprint(round, "-", i), body))
+func TestMiddlewareRetainsNothingPerKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		lock := guardtest.NewMemoryLock()
+		s := guardtest.NewService(t, httpguard.IdempotentConfig{}, idempotency.Config{})
+		s.Create = guardtest.Answers(http.StatusTooManyRequests) // frees the key
+		h := guardtest.SubmitOnceOn(t, lock, httpguard.SubmitConfig{}, s.Handler)
+		heap := func(round int) int {
+			goroutines := runtime.NumGoroutine()
+			for i := range 3000 {
+				body := fmt.Sprintf("[%d,%d]", round, i)
+				guardtest.Record(h, guardtest.Request("POST", "/orders", body))
+				guardtest.Record(h, guardtest.Keyed(fmt.Sprint(round, "-", i), body))
+				time.Sleep(5 * time.Millisecond)
+			}
+			if more := runtime.NumGoroutine() - goroutines; more > len(lock.Keys())/2 {
+				t.Errorf("%d more goroutines for %d locks", more, len(lock.Keys()))
+			}
+			time.Sleep(2 * time.Second)
+			runtime.GC()
+			var m runtime.MemStats
+			runtime.ReadMemStats(&m)
+			return int(m.HeapAlloc)
 		}
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
-	before := heap(1)
-	if grown := heap(2) - before; grown > 300<<10 {
-		t.Errorf("memory has grown by %d bytes in 6000 requests", grown)
-	}
-	if keys := lock.Keys(); len(keys) > 0 {
-		t.Errorf("%d keys are held", len(keys))
-	}
+		before := heap(1)
+		if grown := heap(2) - before; grown > 300<<10 {
+			t.Errorf("memory has grown by %d bytes in 6000 requests", grown)
+		}
+		if keys := lock.Keys(); len(keys) > 0 {
+			t.Errorf("%d keys are held", len(keys))
+		}
+	})
 }
 
 func TestRunAgainRepeatsOnlyInterruptedRequests(t *testing.T) {

@@ -165,7 +165,7 @@ func TestQuorumFailsFastDuringOutage(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			waits(http.StatusOK, 0, 3*outageThreshold/4)
-			time.Sleep(time.Second)
+			time.Sleep(2 * time.Second) // until the lock is released
 		}
 	})
 }

@@ -20,17 +20,19 @@ type SubmitConfig struct {
 	Principal func(*http.Request) string
 
 	// TTL limits how long a request holds its lock, unless Renew is set. If the process crashes,
-	// the user can resubmit after this time. If zero, it is 5 seconds, but a running handler keeps
-	// its lock for up to 30 seconds. [redlock.Config.MaxHold] can stop that renewal sooner.
+	// the user can resubmit after this time. If zero, it is 5 seconds, but the lock is renewed until
+	// the handler returns. [redlock.Config.MaxHold] can stop that renewal sooner.
+	//
+	// If TTL or Renew is set without Window, the lock is released as soon as the handler returns,
+	// and a quick handler runs for both clicks of a double click.
 	TTL time.Duration
 
 	// Window holds the lock for the full TTL after it is acquired, regardless of the outcome, so
-	// that duplicates sent after the response are also rejected. If false, the lock is released
-	// when the handler returns, and a quick handler runs for both clicks of a double click.
+	// that duplicates sent long after the response are also rejected.
 	Window bool
 
-	// Renew keeps renewing the lock until the handler returns, however long that
-	// takes. It cannot be combined with Window.
+	// Renew renews the lock until the handler returns, even if TTL is set. It cannot be combined
+	// with Window.
 	Renew bool
 
 	// RequireLock rejects requests with status 503 while a BestEffort Locker is unavailable, as
@@ -44,7 +46,8 @@ type SubmitConfig struct {
 	// Intent returns the part of body to compare when detecting duplicates. Set
 	// it to exclude data that changes between clicks, such as a timestamp. If
 	// nil, the whole body is compared, normalized as by [Fingerprint]. Use body
-	// instead of r.Body, which is not rewound for the handler.
+	// instead of r.Body, which is not rewound for the handler. If SubmitOnce wraps
+	// an Idempotent with KeylessWindow, its Fingerprint must exclude the same data.
 	Intent func(r *http.Request, body []byte) []byte
 
 	// PathAliases declares that paths which outer middleware rewrites to the same path name the same
@@ -80,7 +83,7 @@ type SubmitConfig struct {
 
 const (
 	defaultTTL     = 5 * time.Second
-	defaultHold    = 30 * time.Second // without TTL and Renew, how long a handler keeps its lock and outlasts a disconnect
+	defaultGrace   = 30 * time.Second // without TTL and Renew, how long a handler outlasts a disconnect
 	defaultMaxBody = 1 << 20
 	defaultMessage = "An identical request was just submitted, so this one was not processed. " + checkFirst
 )

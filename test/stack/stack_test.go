@@ -248,7 +248,7 @@ func TestServiceUsesSetupFromManual(t *testing.T) {
 		"tracelog.Idempotency(slog.Default())", "t.Idempotency(), StoreTimeout: 10 * time.Second, Lease: time.Minute",
 		"10 * time.Second", "time.Minute",
 		"string) (", "string, t *telemetry.Telemetry) (",
-		"Keyed: true", "Keyed: true, Decided: t.Submitted",
+		"{Principal: user}", "{Principal: user, Window: true, Decided: t.Submitted}",
 	).Replace(read("../../docs/stores.md"))
 	if got := read("service_test.go"); got != want || got == "" {
 		t.Errorf("the recipes differ from the manual; want:\n%s", want)

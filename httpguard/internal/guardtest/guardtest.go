@@ -26,10 +26,10 @@ const (
 	defaultDocs    = "https://github.com/quorumlock/quorumlock/blob/main/docs/http.md"
 	DefaultMessage = "An identical request was just submitted, so this one was not processed. " +
 		"Check the result of the first request before you submit it again."
-	DefaultTTL  = 5 * time.Second
-	DefaultHold = 30 * time.Second
-	MaxCodings  = 5
-	MaxParts    = 1000
+	DefaultTTL   = 5 * time.Second
+	DefaultGrace = 30 * time.Second
+	MaxCodings   = 5
+	MaxParts     = 1000
 )
 
 // UserHeader is the Principal function for all tests.

@@ -29,20 +29,18 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 		return guardtest.IdempotentOn(t, guardtest.NewGuard(t, memstore.New(nil), idempotency.Config{}), httpguard.IdempotentConfig{KeylessWindow: time.Hour}, h)
 	}
 	for name, c := range map[string]struct {
-		wrap   func(http.Handler) http.Handler
-		method string
-		key    []string
+		wrap func(http.Handler) http.Handler
+		key  []string
 	}{
-		"SubmitOnce":              {once, "POST", nil},
-		"SubmitOnce, keyed":       {once, "POST", []string{"k1"}},
-		"Idempotent":              {idempotent, "POST", nil},
-		"Idempotent, keyed":       {idempotent, "POST", []string{"k1"}},
-		"Idempotent, not guarded": {idempotent, "PUT", []string{"k1"}},
+		"SubmitOnce":        {once, nil},
+		"SubmitOnce, keyed": {once, []string{"k1"}},
+		"Idempotent":        {idempotent, nil},
+		"Idempotent, keyed": {idempotent, []string{"k1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, end := range []http.HandlerFunc{guardtest.Created, guardtest.Panics} {
 				r := guardtest.UploadRequest(t)
-				r.Method, r.Header["Idempotency-Key"] = c.method, c.key
+				r.Header["Idempotency-Key"] = c.key
 				parsed := false
 				guardtest.Recorded(c.wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					parsed = r.ParseMultipartForm(0) == nil

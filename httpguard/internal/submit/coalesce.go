@@ -80,7 +80,6 @@ func (g *Gate) runAttempt(ctx context.Context, key string, attempt *lockAttempt)
 		}
 		close(attempt.done)
 	}()
-	begun := time.Now()
 	// Do not cancel the attempt when its client disconnects. A canceled attempt could
 	// briefly leave the key locked without a holder, rejecting the next submission.
 	lockCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.TTL)
@@ -98,13 +97,13 @@ func (g *Gate) runAttempt(ctx context.Context, key string, attempt *lockAttempt)
 	case Refused:
 		adm.Until = time.Now().Add(g.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
-		attempt.admission = Admission{Refused, errHeldLocally, begun.Add(g.TTL + g.Margin)}
+		attempt.admission = Admission{Refused, errHeldLocally, time.Now().Add(g.TTL + g.Margin)}
 		// A localLease keeps rejecting duplicates in this process. Use one if the Locker is
 		// unavailable, and with renewal, in case the Locker's lease is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
 			leaveOpen, lease = true, g.newLocalLease(key, attempt)
-		case g.Renew || g.Hold > 0:
+		case g.Renew || g.Automatic:
 			leaveOpen, lease = true, &combinedLease{lease, g.newLocalLease(key, attempt)}
 		}
 		return adm, lease

@@ -19,7 +19,7 @@ func TestSubmitOnceDelaysOnlyDisconnects(t *testing.T) {
 		cancelAt, deadline, wantEnd time.Duration
 		cause, wantErr              error
 	}{
-		"disconnect":                {time.Second, never, guardtest.DefaultHold, nil, context.Canceled},
+		"disconnect":                {time.Second, never, guardtest.DefaultGrace, nil, context.Canceled},
 		"late disconnect":           {time.Minute, never, time.Minute, nil, context.Canceled},
 		"deadline":                  {never, time.Second, time.Second, errSlow, context.DeadlineExceeded},
 		"disconnect, then deadline": {time.Second, 2 * time.Second, 2 * time.Second, nil, context.DeadlineExceeded},

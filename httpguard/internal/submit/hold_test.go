@@ -68,20 +68,28 @@ func startSubmission(t *testing.T, h http.Handler) (disconnect func()) {
 	return disconnect
 }
 
-func TestDoubleClickOnSlowHandlerGivesOneOrder(t *testing.T) {
-	for _, gap := range []time.Duration{700 * time.Millisecond, 7 * time.Second} {
-		t.Run(gap.String(), func(t *testing.T) {
+func TestDoubleClickGivesOneOrder(t *testing.T) {
+	for _, c := range []struct{ takes, gap time.Duration }{
+		{time.Millisecond, 300 * time.Millisecond},
+		{time.Millisecond, 990 * time.Millisecond},
+		{8 * time.Second, 700 * time.Millisecond},
+		{8 * time.Second, 7 * time.Second},
+		{5 * time.Minute, 4 * time.Minute},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			forEachLock(t, func(t *testing.T, instance func(http.Handler) http.Handler) {
 				var orders atomic.Int64
-				handler := slowOrders(8*time.Second, &orders)
+				handler := slowOrders(c.takes, &orders)
 				disconnect := startSubmission(t, instance(handler))
-				time.Sleep(gap)
-				disconnect()
+				time.Sleep(c.gap)
+				if c.takes < guardtest.DefaultGrace {
+					disconnect()
+				}
 				other := instance(handler)
 				if got := guardtest.Status(other); got != http.StatusTooManyRequests {
 					t.Errorf("second click: got %d, want 429", got)
 				}
-				time.Sleep(9*time.Second - gap)
+				time.Sleep(max(c.takes, guardtest.DefaultTTL) + time.Second - c.gap)
 				if got := orders.Load(); got != 1 {
 					t.Errorf("%d orders, want 1", got)
 				}
@@ -89,39 +97,6 @@ func TestDoubleClickOnSlowHandlerGivesOneOrder(t *testing.T) {
 					t.Errorf("after the handler: got %d, want 200", got)
 				}
 			})
-		})
-	}
-}
-
-func TestHungHandlerFreesItsUser(t *testing.T) {
-	for _, sameInstance := range []bool{false, true} {
-		forEachLock(t, func(t *testing.T, instance func(http.Handler) http.Handler) {
-			var runs atomic.Int64
-			hung := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-				runs.Add(1)
-				time.Sleep(guardtest.DefaultHold + 10*time.Second)
-			})
-			h := instance(hung)
-			startSubmission(t, h)
-			for runs.Load() == 0 {
-				time.Sleep(time.Millisecond)
-			}
-			if !sameInstance {
-				h = instance(hung)
-			}
-			time.Sleep(guardtest.DefaultHold - 10*time.Millisecond)
-			got := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
-			guardtest.WantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
-			time.Sleep(20 * time.Millisecond)
-			startSubmission(t, h)
-			time.Sleep(time.Second)
-			if got := runs.Load(); got != 2 {
-				t.Errorf("after the limit: %d runs, want 2", got)
-			}
-			time.Sleep(10 * time.Second) // the first handler returns, and must not free the lock of the second
-			if got := guardtest.Status(h); got != http.StatusTooManyRequests {
-				t.Errorf("after the hung handler returned: got %d, want 429", got)
-			}
 		})
 	}
 }
@@ -141,25 +116,36 @@ func TestDefaultWindowOutlastsRenewedHandler(t *testing.T) {
 	})
 }
 
-func TestRetryAfterOnAnotherInstance(t *testing.T) {
+func TestRetryAfterIsRestOfHold(t *testing.T) {
 	for name, c := range map[string]struct {
+		window      bool
 		takes, at   time.Duration
 		least, most string
 	}{
-		"rest of the window": {100 * time.Millisecond, 3500 * time.Millisecond, "2", "2"},
-		"renewed lease":      {25 * time.Second, 20 * time.Second, "1", "5"},
+		"start of the second": {false, time.Millisecond, 10 * time.Millisecond, "1", "1"},
+		"end of the second":   {false, time.Millisecond, 990 * time.Millisecond, "1", "1"},
+		"start of the window": {true, 100 * time.Millisecond, 300 * time.Millisecond, "5", "5"},
+		"rest of the window":  {true, 100 * time.Millisecond, 3500 * time.Millisecond, "2", "2"},
+		"renewed lease":       {true, 21 * time.Second, 20500 * time.Millisecond, "1", "5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				instance := func() http.Handler {
-					return guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{Window: true}, guardtest.Slow(c.takes))
+					return guardtest.SubmitOnceOn(t, httpguard.Quorum(nodes.Locker(t, redlock.Config{})), httpguard.SubmitConfig{Window: c.window}, guardtest.Slow(c.takes))
 				}
-				startSubmission(t, instance())
+				same, other := instance(), instance()
+				startSubmission(t, same)
 				time.Sleep(c.at)
-				after := guardtest.Record(instance(), guardtest.Request("POST", "/orders", "{}")).Header.Get("Retry-After")
-				if len(after) != 1 || after < c.least || after > c.most {
-					t.Errorf("Retry-After %q, want %s to %s", after, c.least, c.most)
+				for _, h := range []http.Handler{same, other} {
+					after := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}")).Header.Get("Retry-After")
+					if len(after) != 1 || after < c.least || after > c.most {
+						t.Errorf("Retry-After %q, want %s to %s", after, c.least, c.most)
+					}
+				}
+				time.Sleep(time.Duration(c.least[0]-'0') * time.Second)
+				if got := guardtest.Status(other); got != http.StatusOK {
+					t.Errorf("after Retry-After: got %d, want 200", got)
 				}
 			})
 		})
@@ -196,6 +182,10 @@ func TestExplicitTTLOrRenewReplacesDefaultHold(t *testing.T) {
 				if after := guardtest.Status(other); before != http.StatusTooManyRequests || after != http.StatusCreated {
 					t.Errorf("got %d before %v and %d after, want 429 and 201", before, c.held, after)
 				}
+				synctest.Wait()
+				if held := len(lock.Keys()) > 0; held != c.cfg.Window {
+					t.Errorf("held after a quick handler: %t, want %t", held, c.cfg.Window)
+				}
 			})
 		})
 	}
@@ -225,15 +215,19 @@ func TestDefaultTTLAboveMaxTTLIsRejected(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForDefaultHold(t *testing.T) {
-	for _, at := range []time.Duration{100 * time.Millisecond, 7 * time.Second} { // before and after renewals begin
+	for _, c := range []struct{ takes, at time.Duration }{
+		{0, 100 * time.Millisecond},
+		{time.Minute, 100 * time.Millisecond},
+		{time.Minute, 7 * time.Second}, // after renewals begin
+	} {
 		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			locker := nodes.Locker(t, redlock.Config{})
-			h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{Window: true}, guardtest.Slow(time.Minute))
+			h := guardtest.SubmitOnceOn(t, httpguard.Quorum(locker), httpguard.SubmitConfig{}, guardtest.Slow(c.takes))
 			startSubmission(t, h)
-			time.Sleep(at)
+			time.Sleep(c.at)
 			begun := time.Now()
-			if err := locker.Close(t.Context()); err != nil || time.Since(begun) > time.Second {
+			if err := locker.Close(t.Context()); err != nil || time.Since(begun) > 100*time.Millisecond {
 				t.Errorf("Close returned %v after %v", err, time.Since(begun))
 			}
 			guardtest.WantProblem(t, guardtest.Record(h, guardtest.Request("POST", "/other", "{}")), http.StatusServiceUnavailable, "guard-unavailable")
@@ -269,7 +263,7 @@ func TestDefaultHoldInsideAndOutsideIdempotent(t *testing.T) {
 			guardtest.WantProblem(t, guardtest.Record(h, guardtest.Keyed("k2", "{}")), http.StatusTooManyRequests, "submitted-twice")
 			time.Sleep(2 * time.Second)
 			guardtest.IsOrder(t, guardtest.Record(h, guardtest.Keyed("k1", "{}")), true)
-			synctest.Wait() // for the release
+			time.Sleep(2 * time.Second) // for the release
 			guardtest.IsOrder(t, guardtest.Record(h, guardtest.Keyed("k2", "{}")), false)
 		})
 	}

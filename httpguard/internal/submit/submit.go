@@ -17,7 +17,7 @@ type Gate struct {
 	TTL                        time.Duration // see httpguard.SubmitConfig
 	Window, Renew, RequireLock bool          // see httpguard.SubmitConfig
 	Margin                     time.Duration // lets a lease outlast its Window
-	Hold                       time.Duration // if positive, how long a running handler keeps its lock
+	Automatic                  bool          // neither TTL nor Renew was set, so a lock outlasts both its handler and a double click
 
 	attempts attemptTable // lets duplicates in this process share one lock attempt
 }
