@@ -36,7 +36,8 @@ const (
 //   - [Final] for all others. Retries therefore receive other 4xx responses
 //     again.
 //
-// [Run.Means] and [IdempotentConfig.Decide] override this default.
+// [Run.Means] and [IdempotentConfig.Decide] override this default. If pgstore.Hold has failed and
+// the handler holds no lock, only Means makes a status of 400 or above Final.
 func EffectOf(status int) Effect {
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden, status == http.StatusTooEarly, status == http.StatusTooManyRequests:

@@ -31,8 +31,11 @@ func (txPolicy) prepare(x *exchange) (context.Context, func()) {
 	return reqbody.KeepUploads(x.r.Context())
 }
 
-func (txPolicy) judge(_ context.Context, x *exchange, run *Run) (idempotency.Result, error) {
+func (txPolicy) judge(ctx context.Context, x *exchange, run *Run) (idempotency.Result, error) {
 	ending := chooseEnding(x, run)
+	if ending == guardcall.ErrReject && txscope.From(ctx).MissedLock() {
+		ending = idempotency.NoEffect(statusError(x.rec.State().Status)) // a retry may get the lock
+	}
 	rollback := ending != nil && ending != guardcall.ErrReject
 	if rollback || x.options.NoRecord {
 		return idempotency.Result{}, ending

@@ -25,6 +25,7 @@ type scope struct {
 
 	mu       sync.Mutex // guards the fields below
 	returned bool       // the operation has returned
+	asked    bool       // the operation has called Hold
 	waiting  bool       // Hold is waiting for locks
 	locks    *heldLocks // the locks taken by pgstore.Hold; nil until it succeeds
 	mistake  error      // how the operation misused a lock; if set, it forces a rollback
@@ -85,6 +86,7 @@ func (s *scope) beginWait() error {
 	if s.returned {
 		return storecall.Invalidf("%w", txscope.ErrNoTransaction)
 	}
+	s.asked = true
 	if s.waiting || s.locks != nil {
 		s.mistake = storecall.Invalidf("%w", heldTwice)
 		return s.mistake
@@ -120,6 +122,13 @@ func (s *scope) adoptLocks(locks *heldLocks) bool {
 	s.locks = locks
 	locks.watch(s.ctx, s.cancel)
 	return true
+}
+
+// MissedLock reports whether the operation has called Hold, and no call has succeeded.
+func (s *scope) MissedLock() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.asked && s.locks == nil
 }
 
 // markReturned records that the operation's function has returned, after which pgstore.Hold fails.

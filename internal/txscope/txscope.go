@@ -17,6 +17,9 @@ type Scope interface {
 	// Hold implements pgstore.Hold.
 	Hold(ctx context.Context, lock LockFunc) error
 
+	// MissedLock reports whether the operation has called Hold, and no call has succeeded.
+	MissedLock() bool
+
 	// Running returns the operation's context, or nil if the operation has returned.
 	Running() context.Context
 
