@@ -194,6 +194,14 @@ func (x *exchange) lockEndedProblem() problem {
 	return p
 }
 
+// deadlineProblem returns the 503 for a request without a key that was rolled back at its context's deadline.
+func (x *exchange) deadlineProblem() problem {
+	p := x.storeUnavailableProblem()
+	p.title = "The request timed out"
+	p.detail = "The request's deadline passed before the commit. " + p.detail
+	return p
+}
+
 // notCurrentProblem returns the 503 that is sent instead of a replay if IdempotentConfig.Current,
 // the user's function that brings a stored response up to date, returns an error.
 func (x *exchange) notCurrentProblem() problem {

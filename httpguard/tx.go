@@ -119,6 +119,8 @@ func (txPolicy) answer(x *exchange, _ idempotency.Info, err error) {
 		x.rec.Finish()
 	case errors.Is(err, txscope.ErrTimeout):
 		x.fail(rolledBackProblem("exceeded ExecTimeout"))
+	case errors.Is(err, txscope.ErrDeadline):
+		x.fail(x.deadlineProblem())
 	case errors.Is(err, txscope.ErrStatementFailed):
 		x.fail(rolledBackProblem("reported success after a failed statement"))
 	case isMistake:

@@ -16,7 +16,8 @@ type Options struct {
 	Window time.Duration
 
 	// NoRecord runs the operation in a transaction, without a check for duplicates. It requires a
-	// transactional Guard, and no Window. The execution's key gets a random Value.
+	// transactional Guard, and no Window. The execution's key gets a random Value, and its context
+	// keeps the caller's deadline.
 	NoRecord bool
 
 	// SharedDeadline says that the context's deadline also covers the operation, so that the call

@@ -15,8 +15,14 @@ import (
 // uncertainHold is how long locks outlast an unconfirmed commit, which the server may still be running.
 const uncertainHold = 5 * time.Second
 
-// Start returns the operation's context, which carries its scope.
+// Start returns the operation's context, which carries its scope. A call with NoRecord keeps its
+// caller's deadline: a retry could not find a later commit, and would execute again.
 func (s *session) Start(ctx context.Context, _ idempotency.Claim) (context.Context, *idempotency.Ending) {
+	limit, cause := s.Config.ExecTimeout, txscope.ErrTimeout
+	if deadline, ok := s.caller.Deadline(); ok && s.NoRecord && time.Until(deadline) < limit {
+		limit, cause = time.Until(deadline), txscope.ErrDeadline
+	}
+	ctx, s.stopTimer = context.WithTimeoutCause(ctx, limit, cause)
 	s.scope = newScope(ctx, s.tx, s.Config.ExecTimeout)
 	return s.scope.ctx, nil
 }
@@ -50,7 +56,7 @@ func (s *session) Finish(ctx context.Context, result idempotency.Result, err err
 
 // Close releases the locks of Hold and, if the transaction has committed, runs the AfterCommit functions.
 func (s *session) Close() {
-	s.scope.stopTimer()
+	s.stopTimer()
 	s.releaseLocks()
 	if s.committed {
 		s.scope.afterCommit.run()
@@ -75,7 +81,8 @@ func (s *session) releaseLocks() {
 func (s *session) review(result idempotency.Result, err error) error {
 	defer s.scope.cancel(nil)
 	s.scope.markReturned()
-	timedOut := s.scope.ctx.Err() != nil // or a lock of Hold was lost, which takes precedence below
+	cause := context.Cause(s.scope.ctx)
+	timedOut := cause != nil // or a lock of Hold was lost, which takes precedence below
 	forbidden := s.scope.checkCommit()
 	failed := err != nil && err != guardcall.ErrReject
 	switch {
@@ -84,11 +91,11 @@ func (s *session) review(result idempotency.Result, err error) error {
 	case forbidden != nil && !errors.Is(err, forbidden):
 		return fmt.Errorf("%w; the operation returned: %w", forbidden, err)
 	case failed && timedOut:
-		return fmt.Errorf("%w: %w", err, txscope.ErrTimeout)
+		return fmt.Errorf("%w: %w", err, cause)
 	case failed:
 		return err
 	case timedOut:
-		return fmt.Errorf("idempotency: %w", txscope.ErrTimeout)
+		return fmt.Errorf("idempotency: %w", cause)
 	case len(result.Response) > s.Config.MaxResponse:
 		return fmt.Errorf("idempotency: the response has %d bytes, but MaxResponse is %d", len(result.Response), s.Config.MaxResponse)
 	}

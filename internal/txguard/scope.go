@@ -17,9 +17,8 @@ type scope struct {
 	ctx    context.Context         // the context passed to the operation
 	cancel context.CancelCauseFunc // cancels ctx, which interrupts tx
 
-	timeout   time.Duration      // ExecTimeout
-	stopTimer context.CancelFunc // frees the timer of ExecTimeout
-	disarm    func() bool        // keeps a later cancellation of ctx from interrupting tx
+	timeout time.Duration // ExecTimeout, for each AfterCommit function
+	disarm  func() bool   // keeps a later cancellation of ctx from interrupting tx
 
 	afterCommit commitQueue // functions to run once tx has committed
 
@@ -43,7 +42,6 @@ const (
 // markReturned, it interrupts tx, which frees the key even if the operation ignores its context.
 func newScope(ctx context.Context, tx Tx, timeout time.Duration) *scope {
 	s := &scope{tx: tx, timeout: timeout}
-	ctx, s.stopTimer = context.WithTimeoutCause(ctx, timeout, txscope.ErrTimeout)
 	s.ctx, s.cancel = context.WithCancelCause(txscope.With(ctx, s))
 	s.disarm = context.AfterFunc(s.ctx, func() { tx.Interrupt() })
 	return s

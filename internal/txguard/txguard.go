@@ -84,6 +84,7 @@ type session struct {
 
 	tx              *turnTx // the open transaction; set by a claim whose outcome is Created, until Undo or Finish
 	scope           *scope  // set by Start
+	stopTimer       func()  // frees the timer of the operation's context; set by Start
 	committed       bool    // the operation's writes have committed
 	maybeCommitting bool    // the commit of those writes is unconfirmed, and may still be running
 

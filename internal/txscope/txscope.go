@@ -74,6 +74,9 @@ var (
 	// ErrTimeout is the cause of the context of an execution that took too long.
 	ErrTimeout = fmt.Errorf("the operation exceeded ExecTimeout: %w", context.DeadlineExceeded)
 
+	// ErrDeadline is the cause of the context of an execution without a record whose request timed out.
+	ErrDeadline = fmt.Errorf("the operation has no idempotency key and passed its request's deadline: %w", context.DeadlineExceeded)
+
 	// ErrNoTransaction indicates that Hold was called outside a running operation.
 	ErrNoTransaction = errors.New("pgstore.Hold needs the open transaction of a guard: " +
 		"pass the request's context, in a running handler whose method the guard covers; only outside a guard, use Locker.Do")
