@@ -20,7 +20,7 @@ const minVersion = 5
 // may choose to tolerate some of the problems. With [Config.AllowEviction],
 // it does not report eviction.
 //
-// Check also reports a user who may not run scripts or read records, and a server
+// Check also reports a user who may not call INFO, run scripts or read records, and a server
 // without EVAL. It writes nothing, so it cannot verify the permission to write.
 // It cannot verify key patterns either, because it does not know the operations'
 // names. If the patterns exclude the key that it reads, Check passes, but the
@@ -39,6 +39,9 @@ func (s *Store) Check(ctx context.Context) error {
 		var info strings.Builder
 		for _, section := range []string{"server", "replication", "memory", "persistence"} {
 			text, err := master.Info(ctx, section).Result()
+			if isCommandDenied(err) {
+				return fmt.Errorf("redisstore: cannot check the server: %w: add +info to the user's ACL; without it, new keys need Config.AllowEviction", err)
+			}
 			if err != nil {
 				return err
 			}

@@ -18,8 +18,9 @@
 --   0 CREATED    1 IN_PROGRESS    2 SUCCESS    3 FINGERPRINT_MISMATCH
 --   4 TAKEOVER (st is the previous state)      5 UNKNOWN
 -- Returns a NORECORD error if the hash is not a valid record.
--- Returns an EVICTING error if it checks for eviction, the record is missing, and
--- INFO shows that the server can evict keys.
+-- If it checks for eviction and the record is missing, it returns an EVICTING
+-- error if INFO shows that the server can evict keys, and a NOINFO error if an
+-- ACL denies INFO. A server that has no INFO passes the check.
 -- A repeated claim by the owner returns 0 or 4 again and restarts the lease. tk
 -- indicates that earlier attempts need reconciling, and remains set until the
 -- record is completed or deleted.
@@ -47,27 +48,33 @@ local function own(...)
   end
 end
 
--- Returns the policy by which the server can evict records, if INFO shows one.
--- Records have a TTL, so the volatile policies count too.
+-- Returns the text of an error if the server can evict records, or if the user
+-- may not find out. Records have a TTL, so the volatile policies count too.
 local function eviction()
+  local denied = "NOINFO cannot tell whether the server evicts records: add +info to the user's ACL"
   if redis.acl_check_cmd then -- from Redis 7; unlike a denied call, it is not logged
     local known, allowed = pcall(redis.acl_check_cmd, 'INFO', 'memory')
     if not (known and allowed) then
-      return nil
+      return known and denied
     end
   end
   local info = redis.pcall('INFO', 'memory')
+  if type(info) == 'table' and info.err then -- Redis 6 has no error code for a denial in a script
+    return (string.find(info.err, 'The user executing the script') or string.find(info.err, 'NOPERM')) and denied
+  end
   if type(info) ~= 'string' or string.find(info, '\nmaxmemory:0') then
     return nil
   end
   local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
-  return policy ~= 'noeviction' and policy
+  if policy and policy ~= 'noeviction' then
+    return 'EVICTING the server can evict records (maxmemory-policy ' .. policy .. '): set maxmemory-policy to noeviction'
+  end
 end
 
 if #flat == 0 then
-  local policy = ARGV[5] == '1' and eviction()
-  if policy then
-    return redis.error_reply('EVICTING the server can evict records (maxmemory-policy ' .. policy .. ')')
+  local refusal = ARGV[5] == '1' and eviction()
+  if refusal then
+    return redis.error_reply(refusal)
   end
   r.fp, r.att, r.by, r.sa = ARGV[6], '1', ARGV[4], string.format('%.0f', now)
   own('fp', r.fp, 'st', 'P', 'att', r.att, 'sa', r.sa, 'by', r.by)

@@ -156,27 +156,30 @@ func TestRunDegradedRunsOnEvictingServer(t *testing.T) {
 }
 
 func TestServerWithoutInfoGetsNewKeys(t *testing.T) {
-	t.Run("renamed", func(t *testing.T) {
-		client := dial(t, serve(t, append([]string{"--rename-command", "INFO", "hidden"}, evicting...)...).Addr())
-		if isRefused(t, redisstore.New(client, redisstore.Config{}), 1) {
-			t.Error("the key was refused")
+	client := dial(t, serve(t, append([]string{"--rename-command", "INFO", "hidden"}, evicting...)...).Addr())
+	if isRefused(t, redisstore.New(client, redisstore.Config{}), 1) {
+		t.Error("the key was refused")
+	}
+}
+
+func TestUserWithoutInfoGetsOnlyExistingKeys(t *testing.T) {
+	client := dial(t, serve(t).Addr())
+	canAsk := !strings.HasPrefix(info(t, client, "server", "redis_version"), "6.")
+	must(t, client.ACLSetUser(t.Context(), "default", "-info").Err())
+	_, err := redisstore.New(client, redisstore.Config{AllowEviction: true}).Claim(t.Context(), claimOf(1))
+	must(t, err)
+	s := redisstore.New(client, redisstore.Config{})
+	_, err = s.Claim(t.Context(), claimOf(1))
+	must(t, err)
+	_, err = s.Claim(t.Context(), claimOf(2))
+	if denials, err := client.Do(t.Context(), "ACL", "LOG").Slice(); err != nil || canAsk && len(denials) > 0 {
+		t.Errorf("ACL LOG has %v, %v, want nothing", denials, err)
+	}
+	for _, text := range []string{fmt.Sprint(err), fmt.Sprint(s.Check(t.Context()))} {
+		if !strings.Contains(text, "+info") || !strings.Contains(text, "AllowEviction") || strings.Contains(text, "noeviction") {
+			t.Errorf("got %q, want an error that advises only +info and AllowEviction", text)
 		}
-	})
-	t.Run("denied", func(t *testing.T) {
-		admin := dial(t, serve(t, evicting...).Addr())
-		must(t, admin.ACLSetUser(t.Context(), "shop", "on", ">secret", "~*", "+@all", "-info").Err())
-		client := redis.NewClient(&redis.Options{Addr: admin.Options().Addr, Username: "shop", Password: "secret", ReadTimeout: hang})
-		defer client.Close()
-		if isRefused(t, redisstore.New(client, redisstore.Config{}), 1) {
-			t.Error("the key was refused")
-		}
-		denials, err := admin.Do(t.Context(), "ACL", "LOG").Slice()
-		must(t, err)
-		canAsk := !strings.HasPrefix(info(t, admin, "server", "redis_version"), "6.")
-		if canAsk && len(denials) > 0 {
-			t.Errorf("ACL LOG has %v, want nothing", denials)
-		}
-	})
+	}
 }
 
 // A busy Store checks few of its claims, and still notices when eviction is enabled.

@@ -6,7 +6,8 @@
 // a failover before they reach the replica. If a record is lost, the next retry
 // executes the operation again. If that is unacceptable, reject duplicates with a
 // constraint in the application's database. [Store.Check] detects unsafe server
-// settings. A server that can evict records gets no new keys; see [Config.AllowEviction].
+// settings. A server that can evict records, or whose ACL denies INFO, gets no
+// new keys; see [Config.AllowEviction].
 package redisstore
 
 import (
@@ -57,8 +58,9 @@ type Config struct {
 
 	// AllowEviction accepts a server that can evict keys, where a retry executes again if its
 	// record was evicted. If false, Claim fails there for every key without a record, and a Guard
-	// acts as if the store were unavailable. Existing records still work. A busy Store needs about
-	// a second to notice a new policy, and no Store notices it if scripts cannot run INFO.
+	// acts as if the store were unavailable. The same happens if the user's ACL lacks +info, which
+	// hides the policy. Existing records still work. A busy Store needs about a second to notice a
+	// new policy, and no Store notices it on a server that has no INFO command.
 	AllowEviction bool
 }
 
@@ -123,9 +125,9 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 		args = append(args, string(print))
 	}
 	reply, err := s.runScript(ctx, claimScript, r.Key, args...).Slice()
-	if hasErrorCode(err, "EVICTING") {
+	if hasErrorCode(err, "EVICTING", "NOINFO") {
 		s.checks.fail()
-		err = fmt.Errorf("redisstore: new key refused: %w: set maxmemory-policy to noeviction, or set Config.AllowEviction", err)
+		err = fmt.Errorf("redisstore: new key refused: %w, or set Config.AllowEviction", err)
 	}
 	if err != nil {
 		return idempotency.Claim{}, err
