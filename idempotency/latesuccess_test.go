@@ -27,6 +27,12 @@ func (s pausedStore) Resolve(ctx context.Context, r idempotency.Resolution) erro
 	return s.resolve(func() error { return s.Store.Resolve(ctx, r) })
 }
 
+type unclaimableStore struct{ *memstore.Store }
+
+func (unclaimableStore) Claim(context.Context, idempotency.ClaimRequest) (idempotency.Claim, error) {
+	return idempotency.Claim{}, errCut
+}
+
 var lateResult = idempotency.Result{Response: []byte("o1001")}
 
 // pausedFor returns a Func that outlasts its lease, calls meanwhile, and returns r and err.
@@ -91,6 +97,21 @@ func TestLateSuccessResolvesRecordWithAlternateFingerprint(t *testing.T) {
 	})
 }
 
+// A degraded execution has no start time, so only the fingerprint identifies its record.
+func TestDegradedSuccessResolvesRecordWithItsFingerprint(t *testing.T) {
+	for print, want := range map[fingerprint.Print]idempotency.State{asked.Fingerprint: idempotency.StateSuccess, "v1:y": idempotency.StateUnknown} {
+		bubble.Test(t, func(t *testing.T) {
+			s := memory()
+			r := idempotency.Request{Key: order, Fingerprint: print, RunDegraded: true}
+			g := guard(t, unclaimableStore{s}, idempotency.Config{})
+			_, info, err := g.Do(t.Context(), r, pausedFor(func() { makeUnknown(t, s, asked) }, lateResult, nil))
+			if err != nil || !info.Degraded || state(t, s) != want {
+				t.Errorf("%s: %+v, %v, and the record is %v, want %v", print, info, err, state(t, s), want)
+			}
+		})
+	}
+}
+
 func TestLateFailureResolvesNothing(t *testing.T) {
 	for _, failure := range []error{errors.New("500"), idempotency.NoEffect(errors.New("401"))} {
 		bubble.Test(t, func(t *testing.T) {
@@ -135,6 +156,10 @@ func TestLateSuccessChangesOnlyItsUnknownRecord(t *testing.T) {
 		"reused for another request": {func(t *testing.T, s idempotency.Store) {
 			resolve(t, s, idempotency.DidNotHappen())
 			makeUnknown(t, s, idempotency.Request{Key: order, Fingerprint: "v1:y"})
+		}, idempotency.StateUnknown},
+		"reused for the same request": {func(t *testing.T, s idempotency.Store) {
+			resolve(t, s, idempotency.DidNotHappen())
+			makeUnknown(t, s, asked)
 		}, idempotency.StateUnknown},
 	} {
 		for _, racing := range []bool{false, true} {

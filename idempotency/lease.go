@@ -37,7 +37,7 @@ import (
 //   - If the outcome cannot be determined, the record becomes UNKNOWN. An
 //     operator can list such records and resolve them with [Guard.Resolve].
 //     If the interrupted execution succeeds after all, its result resolves the
-//     record, provided that s implements [Resolver].
+//     record, provided that s implements [Resolver] and the key was not freed since.
 //
 // A failed execution may already have taken effect, so an error frees the key
 // only if it is marked with [NoEffect].

@@ -93,13 +93,15 @@ func (l *lease) complete(ctx context.Context, r Result, succeeded bool) error {
 	})
 }
 
-// resolveLate stores r in a record that has another owner, if that is UNKNOWN and has the same fingerprint.
+// resolveLate stores r in a record that has another owner, if that is UNKNOWN and is still the
+// record that the execution claimed. A degraded execution claimed none, so the fingerprint must do.
 func (l *lease) resolveLate(ctx context.Context, resolver Resolver, r CompleteRequest) error {
 	record, err := l.store.Get(ctx, r.Key)
 	if err != nil {
 		return err
 	}
-	if record.State != StateUnknown || record.Fingerprint != r.Fingerprint {
+	recreated := !r.StartedAt.IsZero() && !record.StartedAt.Equal(r.StartedAt)
+	if record.State != StateUnknown || record.Fingerprint != r.Fingerprint || recreated {
 		return ErrLeaseLost
 	}
 	err = resolver.Resolve(ctx, Resolution{Key: r.Key, Attempt: record.Attempt, Happened: true, Response: r.Response, Retention: r.Retention})

@@ -17,7 +17,7 @@ func TestLateSuccessResolvesUnknownRecord(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	g := guard(t, redisstore.New(client, redisstore.Config{}), unrenewed)
 	_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		must(t, elapse(client)(t.Context(), order, 2*unrenewed.Lease))
+		must(t, client.HSet(t.Context(), "idem:"+order.String(), "lu", 0).Err()) // elapse would also move the start
 		if _, _, err := g.Do(t.Context(), asked, answers(nil, "again")); !errors.Is(err, idempotency.ErrUnknown) {
 			t.Errorf("retry during the pause: got %v, want ErrUnknown", err)
 		}

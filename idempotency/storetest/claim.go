@@ -266,11 +266,15 @@ func testRecordFields(t *fixture) {
 		t.Errorf("StartedAt = %v, ExpiresAt = %v, want them one retention period apart", r.StartedAt, r.ExpiresAt)
 	}
 	t.must(t.markUnknown("a"))
-	if r := t.get(); r.State != idempotency.StateUnknown || r.Reason != "the gateway was silent" {
+	if r := t.get(); r.State != idempotency.StateUnknown || r.Reason != "the gateway was silent" || !r.StartedAt.Equal(c.Record.StartedAt) {
 		t.Errorf("unexpected record after MarkUnknown: %+v", r)
 	}
 	t.elapse(pause + time.Minute)
-	t.claim("b", idempotency.Takeover)
+	want := t.get().StartedAt // a late success recognizes its record by it
+	claimed := t.claim("b", idempotency.Takeover).Record.StartedAt
+	if got := t.get().StartedAt; !got.Equal(want) || !claimed.Equal(want) {
+		t.Errorf("StartedAt after a takeover = %v (Claim returned %v), want %v", got, claimed, want)
+	}
 	_, err := t.complete("b", "o1001")
 	t.must(err)
 	r = t.get()

@@ -15,7 +15,7 @@ func TestLateSuccessResolvesUnknownRecord(t *testing.T) {
 	g := guard(t, s, idempotency.Config{Lease: time.Hour, StoreTimeout: time.Minute})
 	var runs atomic.Int32
 	_, info, err := g.Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		must(t, elapse(db)(t.Context(), order, 2*time.Hour))
+		must(t, execute(t, db, "UPDATE idempotency_record SET lease_until = started_at")) // elapse would also move the start
 		if _, _, err := g.Do(t.Context(), orderRequest, respondWith(&runs, "again")); !errors.Is(err, idempotency.ErrUnknown) {
 			t.Errorf("retry during the pause: got %v, want ErrUnknown", err)
 		}
