@@ -19,6 +19,16 @@ func TestRecoveryInsideGuardRollsBackSuccess(t *testing.T) {
 		"chi": func(s *service) http.Handler {
 			return newChi(s, middleware.Recoverer(http.HandlerFunc(succeedAndPanic)).ServeHTTP)
 		},
+		"chi with Upgrade": func(s *service) http.Handler {
+			router := newChi(s, middleware.Recoverer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(errDeclined) })).ServeHTTP)
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.Header.Set("Connection", "Upgrade")
+				router.ServeHTTP(w, r)
+				if r.Header.Get("Connection") != "Upgrade" {
+					s.t.Error("outer middleware lost the Connection header")
+				}
+			})
+		},
 		"Gin": func(s *service) http.Handler {
 			return newGinWith(s, gin.WrapF(succeedAndPanic), ginRecipe(s), gin.RecoveryWithWriter(nil))
 		},

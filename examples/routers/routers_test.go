@@ -205,14 +205,16 @@ func TestRecipesLetUnguardedRequestsStream(t *testing.T) {
 	for name, newRouter := range routers {
 		forEachGuard(t, name, func(t *testing.T, s *service) {
 			server := serveHTTP1(t, newRouter(s, func(w http.ResponseWriter, r *http.Request) {
-				io.WriteString(w, "event")
+				io.WriteString(w, r.Header.Get("Connection")+" is the header")
 				w.(http.Flusher).Flush()
 				<-r.Context().Done()
 			}))
-			response := must(server.Client().Get(server.URL + "/orders"))
+			r := must(http.NewRequest("GET", server.URL+"/orders", nil))
+			r.Header.Set("Connection", "Upgrade")
+			response := must(server.Client().Do(r))
 			defer response.Body.Close()
-			if got := must(io.ReadAll(io.LimitReader(response.Body, 5))); string(got) != "event" {
-				t.Errorf("got %q, want the first event", got)
+			if got := must(io.ReadAll(io.LimitReader(response.Body, 7))); string(got) != "Upgrade" {
+				t.Errorf("got %q, want the Connection header", got)
 			}
 		})
 	}

@@ -24,8 +24,12 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig) (chi.M
 // otherwise roll it back.
 func confirmSilence(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r)
 		guarded := httpguard.RunOf(r.Context()) != nil
+		if guarded && r.Header.Get("Connection") == "Upgrade" { // Recoverer would be silent after a panic
+			r.Header = r.Header.Clone() // r is the guard's copy, but outer middleware shares the map
+			r.Header.Del("Connection")
+		}
+		next.ServeHTTP(w, r)
 		if guarded && r.Context().Err() == nil {
 			w.WriteHeader(http.StatusOK) // the guard keeps only the first status
 		}
