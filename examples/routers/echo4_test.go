@@ -126,3 +126,15 @@ func TestEcho4WrapMiddlewareKeepsFailuresBehindGzip(t *testing.T) {
 		})
 	}
 }
+
+func TestEcho4UsesStatusAfterHint(t *testing.T) {
+	for _, a := range echo4Answers {
+		forEachGuard(t, a.name, func(t *testing.T, s *service) {
+			checkFirstAndRetry(t, s, newEcho4(s, func(c echo.Context) error {
+				c.Response().Writer.WriteHeader(http.StatusEarlyHints)
+				c.Response().WriteHeader(http.StatusEarlyHints)
+				return a.handler(c)
+			}), a.status)
+		})
+	}
+}

@@ -236,3 +236,37 @@ func TestRecipesReplaySecondClick(t *testing.T) {
 		})
 	}
 }
+
+func TestRecipesUseStatusAfterHint(t *testing.T) {
+	for name, newRouter := range routers {
+		for _, a := range []answer[http.HandlerFunc]{
+			{"failure", 500, answerWith(500)},
+			{"conflict", 409, answerWith(409)},
+			{"success", 201, answerWith(201)},
+			{"body only", 200, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "order") }},
+			{"silence", 200, func(http.ResponseWriter, *http.Request) {}},
+		} {
+			forEachGuard(t, name+"/"+a.name, func(t *testing.T, s *service) {
+				router := newRouter(s, func(w http.ResponseWriter, r *http.Request) {
+					w.WriteHeader(http.StatusEarlyHints)
+					a.handler(w, r)
+				})
+				if name == "echo4" { // w hides any later status, so the outcome is unknown
+					first := send(t, router, newOrder(s.key, "{}"))
+					checkRetry(t, s, router, first, httpguard.Ambiguous)
+					return
+				}
+				checkFirstAndRetry(t, s, router, a.status)
+			})
+		}
+	}
+}
+
+func checkFirstAndRetry(t *testing.T, s *service, router http.Handler, status int) {
+	t.Helper()
+	first := send(t, router, newOrder(s.key, "{}"))
+	if first.status != status {
+		t.Errorf("got %+v, want status %d", first, status)
+	}
+	checkRetry(t, s, router, first, httpguard.EffectOf(status))
+}

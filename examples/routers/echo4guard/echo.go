@@ -49,9 +49,7 @@ func runHandler(c echo.Context, next echo.HandlerFunc, w http.ResponseWriter, r 
 		return next(c)
 	}
 	defer c.SetResponse(c.Response())
-	response := echo.NewResponse(w, c.Echo())
-	response.Status = http.StatusOK // Echo starts each request with this status
-	c.SetResponse(response)
+	response := startResponse(c, w, httpguard.RunOf(r.Context()))
 	if err := next(c); err != nil {
 		c.Error(err)
 		return err
@@ -60,7 +58,37 @@ func runHandler(c echo.Context, next echo.HandlerFunc, w http.ResponseWriter, r 
 	if !response.Committed && r.Context().Err() == nil {
 		response.WriteHeader(http.StatusOK)
 	}
+	if response.Status < http.StatusOK && !c.Response().Committed {
+		return c.NoContent(http.StatusInternalServerError) // Echo may have dropped a status after the hint
+	}
 	return nil
+}
+
+// startResponse gives c a new response, and another after each hint such as 103. Echo takes a hint
+// for the final status and drops the real one, so a body in the old response has an unknown status.
+func startResponse(c echo.Context, w http.ResponseWriter, run *httpguard.Run) *echo.Response {
+	response := echo.NewResponse(hintDropper{w}, c.Echo())
+	response.Status = http.StatusOK // Echo starts each request with this status
+	response.Before(func() {
+		if response.Status < http.StatusOK {
+			response.After(func() { run.Means(httpguard.Ambiguous) })
+			startResponse(c, w, run)
+		}
+	})
+	c.SetResponse(response)
+	return response
+}
+
+// A hintDropper keeps hints from the response outside the guard, which would take one as final too.
+type hintDropper struct{ http.ResponseWriter }
+
+func (w hintDropper) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w hintDropper) Flush()                      { http.NewResponseController(w.ResponseWriter).Flush() }
+
+func (w hintDropper) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		w.ResponseWriter.WriteHeader(status)
+	}
 }
 
 // restoreRequest puts original back, and saves the uploads of its copy, which net/http cannot see.

@@ -111,7 +111,7 @@ func (w *writer) Size() int                   { return w.size }
 func (w *writer) Written() bool               { return w.size >= 0 }
 
 func (w *writer) WriteHeader(status int) {
-	if status <= 0 { // c.Redirect passes -1
+	if status < http.StatusOK && status != http.StatusSwitchingProtocols { // c.Redirect passes -1; Gin sends no hints
 		return
 	}
 	if w.Written() {
