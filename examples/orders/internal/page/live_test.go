@@ -47,7 +47,7 @@ func shop(t *testing.T) string {
 }
 
 // 100 identical requests must create one order, and the page must show killed
-// nodes and instances.
+// nodes and restarted instances.
 func TestLiveDemo(t *testing.T) {
 	b := browser(t)
 	url := shop(t)
@@ -92,9 +92,9 @@ func TestLiveDemo(t *testing.T) {
 	press(`#nodes button[data-node="2"]`)
 	tab.until(`document.querySelector('#nodes').textContent.includes('n2 quarantined for')`)
 	press("[data-kill=a]")
-	tab.until(`document.querySelector('#instances').textContent.includes('instance a restarting')`)
-	tab.until(`!document.querySelector('#instances').textContent.includes('instance a restarting')`)
+	tab.until(done + ` && document.querySelector('#curl').textContent.includes('"do":"kill"')`) // an error would replace the command
 	phone := open(t, b, url, 390, "dark")
+	phone.until(`document.querySelector('[data-kill=a]')`) // a page opened after the exit can list only the new process
 	phone.until(`document.querySelector('#runs tbody tr')`)
 	phone.fits(390)
 	if dir := os.Getenv("PAGE_PICTURES"); dir != "" {
