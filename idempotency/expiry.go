@@ -12,7 +12,7 @@ import (
 const (
 	expiryInterval = time.Minute     // between two passes, unless Retention is shorter
 	expiryTimeout  = 2 * time.Second // for one batch, unless StoreTimeout is longer
-	expiryBatch    = 1000            // records deleted in one transaction
+	expiryBatch    = 1000            // most records deleted in one transaction
 	expiryBatches  = 20              // transactions in one pass, which Guard.Wait waits for
 )
 
@@ -26,6 +26,7 @@ type expiredDeleter interface {
 type expirySchedule struct {
 	store    expiredDeleter // nil if the Guard deletes nothing
 	interval time.Duration  // usual pause between two passes that delete expired records
+	batch    int            // records to delete in one transaction; only the running pass uses it
 
 	mu      sync.Mutex    // guards the fields below
 	running bool          // a deletion pass is in progress
@@ -36,7 +37,7 @@ type expirySchedule struct {
 // newExpirySchedule returns the schedule for the records in s, which are kept for retention.
 func newExpirySchedule(s recordGetter, retention time.Duration) expirySchedule {
 	store, _ := s.(expiredDeleter)
-	return expirySchedule{store: store, interval: min(expiryInterval, retention)}
+	return expirySchedule{store: store, interval: min(expiryInterval, retention), batch: expiryBatch}
 }
 
 // tryStart reports whether a deletion pass is due. If so, the caller must make it and call finish.
@@ -74,13 +75,21 @@ func (g *Guard) startExpiry() {
 }
 
 // deleteExpired deletes up to expiryBatches batches of expired records, and reports if more may remain.
+// A failure ends the pass and shrinks the next one's batches, or a slow batch would time out in every
+// pass. Any failure counts, because drivers report timeouts in different ways.
 func (g *Guard) deleteExpired(ctx context.Context) (more bool) {
 	once := storecall.Policy{Tries: 1, Timeout: max(g.config.StoreTimeout, expiryTimeout)}
+	limit := g.expiry.batch
+	g.expiry.batch = min(2*limit, expiryBatch)
 	for range expiryBatches {
 		n, err := storecall.Query(ctx, &g.calls, "", "expire", once, func(ctx context.Context) (int, error) {
-			return g.expiry.store.DeleteExpired(ctx, expiryBatch)
+			return g.expiry.store.DeleteExpired(ctx, limit)
 		})
-		if err != nil || n < expiryBatch {
+		if err != nil {
+			g.expiry.batch = max(limit/10, 1)
+			return false
+		}
+		if n < limit {
 			return false
 		}
 	}

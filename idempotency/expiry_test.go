@@ -2,7 +2,6 @@ package idempotency_test
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,18 +9,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
-// A slowDeleter is a store that takes a second to delete its expired records.
+// A slowDeleter is a store whose deletions take a time that is proportional to their limit.
 type slowDeleter struct {
 	idempotency.Store
-	passes atomic.Int32 // calls of DeleteExpired that finished in time
+	perRecord time.Duration
+	limit     int // of the last call of DeleteExpired that finished in time
 }
 
-func (s *slowDeleter) DeleteExpired(ctx context.Context, _ int) (int, error) {
+func (s *slowDeleter) DeleteExpired(ctx context.Context, limit int) (int, error) {
 	select {
 	case <-ctx.Done():
-		return 0, ctx.Err()
-	case <-time.After(time.Second):
-		s.passes.Add(1)
+		return 0, errCut // like lib/pq, it does not return the context's error
+	case <-time.After(time.Duration(limit) * s.perRecord):
+		s.limit = limit
 		return 0, nil
 	}
 }
@@ -31,10 +31,16 @@ func TestGuardDeletesExpiredRecordsInBackgroundEveryMinute(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &slowDeleter{Store: memory()}
 		g := guard(t, s, idempotency.Config{StoreTimeout: 100 * time.Millisecond})
-		for _, c := range []struct {
-			idle time.Duration
-			want int32
-		}{{0, 1}, {50 * time.Second, 1}, {11 * time.Second, 2}, {time.Hour, 3}} {
+		const quick, slow, hung = time.Millisecond, 15 * time.Millisecond, time.Hour
+		for i, c := range []struct {
+			idle, perRecord time.Duration
+			want            int
+		}{
+			{0, quick, 1000}, {50 * time.Second, quick, 0}, {11 * time.Second, quick, 1000},
+			{time.Hour, slow, 0}, {time.Hour, slow, 100}, {time.Hour, quick, 200},
+			{time.Hour, hung, 0}, {time.Hour, hung, 0}, {time.Hour, hung, 0}, {time.Hour, quick, 1},
+		} {
+			s.perRecord, s.limit = c.perRecord, 0
 			time.Sleep(c.idle)
 			begun := time.Now()
 			if _, _, err := g.Do(t.Context(), asked, new(counter).answering("o1001", 0)); err != nil {
@@ -46,8 +52,8 @@ func TestGuardDeletesExpiredRecordsInBackgroundEveryMinute(t *testing.T) {
 			if err := g.Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got := s.passes.Load(); got != c.want {
-				t.Errorf("after a pause of %v, %d passes have finished, want %d", c.idle, got, c.want)
+			if took := time.Since(begun); s.limit != c.want || took > 2*time.Second {
+				t.Errorf("pass %d finished a batch of %d after %v, want %d within 2s", i, s.limit, took, c.want)
 			}
 		}
 	})
