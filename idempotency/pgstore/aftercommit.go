@@ -21,6 +21,9 @@ import (
 // them. Each gets a context with the values of ctx, no transaction, and a new ExecTimeout. A
 // request's uploaded files remain readable until the functions have run.
 //
+// While the functions run, a request's KeylessWindow restarts after each third of it, so that another
+// click remains a duplicate. A restart needs a free connection: if the pool is full, the window can end.
+//
 // A call after the operation has returned follows the outcome of its transaction too. If ctx does
 // not come from a transactional Guard, AfterCommit calls f(ctx) at once.
 //

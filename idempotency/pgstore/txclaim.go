@@ -46,7 +46,7 @@ func (s *txStore) Claim(ctx context.Context, r idempotency.ClaimRequest, tombsto
 			return replay, claim.Claim, err
 		}
 		if err == nil && claim.Outcome == idempotency.Created {
-			return &operationTx{driverTx: tx, claim: &r, stmts: &s.stmts}, claim.Claim, nil
+			return &operationTx{driverTx: tx, claim: &r, store: s}, claim.Claim, nil
 		}
 		tx.rollback(ctx)
 		if !errors.Is(err, errMayBeFree) {

@@ -14,8 +14,8 @@ import (
 // An operationTx is the transaction in which an operation executes. It implements [txguard.Tx].
 type operationTx struct {
 	driverTx
-	claim *idempotency.ClaimRequest // the request that claimed the record; nil if there is no record
-	stmts *txStatements             // the SQL that completes the record; nil if there is none
+	claim *idempotency.ClaimRequest // the request that claimed or replays the record; nil if there is no record
+	store *txStore                  // the store of the record; nil if there is none
 }
 
 // KeepsSnapshot reports whether the isolation level is REPEATABLE READ or SERIALIZABLE. It asks the
@@ -56,7 +56,7 @@ func (t *operationTx) Reject(ctx context.Context, response []byte, check func() 
 	}
 	_, err := t.exec(ctx, passRejection, t.claim.Key.String(), response, micros(t.claim.Retention))
 	if err == nil {
-		_, err = t.exec(ctx, t.stmts.reject)
+		_, err = t.exec(ctx, t.store.stmts.reject)
 	}
 	if err != nil { // as after a write by a goroutine that has outlived the operation
 		t.rollback(ctx)
@@ -84,7 +84,7 @@ func (t *operationTx) complete(ctx context.Context, response []byte) (marked boo
 		_, err := t.exec(ctx, releaseSavepoint)
 		return false, err
 	}
-	err = t.queryRow(ctx, []any{&marked}, t.stmts.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
+	err = t.queryRow(ctx, []any{&marked}, t.store.stmts.finish, r.Key.String(), string(r.Owner), response, micros(r.Retention), t.wantsMark())
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, txscope.ErrEnded
 	}

@@ -29,9 +29,10 @@ const (
 	// would not wait either, as after an operator has given up the standby.
 	lockForReplay = "SELECT 1 FROM {table} WHERE key = $1 AND " + isSynchronous + " FOR KEY SHARE"
 
-	// retainMarked keeps a marked record for at least $2 more microseconds.
-	retainMarked = `UPDATE {table} SET expires_at = greatest(expires_at, clock_timestamp() + $2::bigint * interval '1 microsecond')
-WHERE key = $1 AND taken_over = '` + synchronousMark + "'"
+	// retain keeps a record for at least $2 more microseconds, if its owner is $3 or it is marked. A
+	// replay never owns its record, and a windowed record is never marked.
+	retain = `UPDATE {table} SET expires_at = greatest(expires_at, clock_timestamp() + $2::bigint * interval '1 microsecond')
+WHERE key = $1 AND (owner = $3 OR taken_over = '` + synchronousMark + "')"
 )
 
 // wantsMark reports whether the record may get synchronousMark, which makes each replay wait for a
@@ -44,11 +45,7 @@ func (t *operationTx) wantsMark() bool {
 }
 
 // A replayTx is the transaction of a replay that must wait for a standby; see txguard.ReplayTx.
-type replayTx struct {
-	operationTx
-	store   *txStore                 // begins the separate transaction of Retain
-	request idempotency.ClaimRequest // the duplicate's claim, whose Key and Retention are used by Retain
-}
+type replayTx struct{ operationTx }
 
 // beginReplay prepares the replay of a record that a synchronous standby may lack. It locks the row,
 // so that committing tx waits for the standby. If no wait is needed, it rolls back and returns nil.
@@ -58,7 +55,7 @@ func (s *txStore) beginReplay(ctx context.Context, tx driverTx, r idempotency.Cl
 		tx.rollback(ctx)
 		return nil, addRemedy(err)
 	}
-	return &replayTx{operationTx: operationTx{driverTx: tx}, store: s, request: r}, nil
+	return &replayTx{operationTx{driverTx: tx, claim: &r, store: s}}, nil
 }
 
 func (t *replayTx) Rollback(ctx context.Context) error { return t.rollback(ctx) }
@@ -70,10 +67,10 @@ func (t *replayTx) AwaitStandby(ctx context.Context) error {
 }
 
 // Retain restarts the record's retention, in a separate transaction that waits for no standby.
-func (t *replayTx) Retain(ctx context.Context) error {
+func (t *operationTx) Retain(ctx context.Context) error {
 	s := t.store
 	return s.transact(ctx, "SET LOCAL synchronous_commit = local;\n"+s.ownTimeouts, func(tx driverTx) error {
-		_, err := tx.exec(ctx, s.stmts.retainMarked, t.request.Key.String(), micros(t.request.Retention))
+		_, err := tx.exec(ctx, s.stmts.retain, t.claim.Key.String(), micros(t.claim.Retention), string(t.claim.Owner))
 		return err
 	})
 }

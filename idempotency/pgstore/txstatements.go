@@ -72,7 +72,7 @@ type txStatements struct {
 	finish          string // replaces the claim's tombstone with the response
 	reject          string // stores the response of passRejection
 	lockForReplay   string // locks a record, so that a replay's commit waits for a standby
-	retainMarked    string // extends the retention of a record whose replays wait for a standby
+	retain          string // extends the retention of the caller's record, or of one whose replays wait for a standby
 
 	// These hold the SQL that claims a key by inserting its record, reads a record even if it has
 	// expired, applies an operator's verdict, and deletes a batch of expired records.
@@ -102,7 +102,7 @@ func buildTxStatements(table string, oid int64, mayMark bool, execTimeout time.D
 		reject:          in(txRejectSource, "{release}", releaseSavepoint),
 		read:            in(txReadSource),
 		lockForReplay:   in(lockForReplay),
-		retainMarked:    in(retainMarked),
+		retain:          in(retain),
 		resolve:         in(resolveSource, "{unknown}", "(state = 'UNKNOWN' OR state = 'IN_PROGRESS' AND lease_until <= clock_timestamp())"),
 		deleteExpired:   in(expiredSource),
 	}

@@ -56,6 +56,10 @@ type Tx interface {
 	// Interrupt rolls back while the operation still runs, if the SQL driver allows that. It
 	// reports whether the connection is now free.
 	Interrupt() bool
+
+	// Retain restarts the record's retention, in a transaction of its own that needs no standby.
+	// It never shortens the retention. It requires a record, and may be called at any time.
+	Retain(ctx context.Context) error
 }
 
 // A ReplayTx is the open transaction of a duplicate whose record may exist only on the primary.
@@ -66,10 +70,6 @@ type ReplayTx interface {
 	// AwaitStandby waits until the record is as safe from a failover as a new commit would be.
 	// It ends the transaction, even if it fails.
 	AwaitStandby(ctx context.Context) error
-
-	// Retain restarts the record's retention, in a transaction of its own that needs no standby.
-	// It may be called at any time.
-	Retain(ctx context.Context) error
 }
 
 // ExpiryGrace is how long a windowed record in PostgreSQL outlasts its expiry, for duplicates that

@@ -145,6 +145,11 @@ func (tx *fakeTx) Rollback(context.Context) error {
 	return tx.db.rollbackErr
 }
 
+func (tx *fakeTx) Retain(context.Context) error {
+	tx.db.log("retain")
+	return nil
+}
+
 func (tx *fakeTx) Interrupt() bool {
 	if tx.db.uninterruptible {
 		return false

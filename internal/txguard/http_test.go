@@ -40,6 +40,9 @@ func TestRequestEndings(t *testing.T) {
 		"deadline, key":       {key: "k", deadline: s, runs: 2 * s, status: 201, events: "commit"},
 		"deadline, window":    {window: 9 * s, deadline: s, runs: 2 * s, status: 201, events: "commit"},
 		"deadline, function":  {deadline: 2 * s, runs: s, after: 7 * s, status: 201, events: "commit after"},
+		"slow function":       {window: 9 * s, after: 10 * s, status: 201, events: "commit retain retain retain after"},
+		"quick function":      {window: 9 * s, after: 2 * s, status: 201, events: "commit after"},
+		"slow function, key":  {key: "k", window: 9 * s, after: 10 * s, status: 201, events: "commit after"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testHold(t, func(t *testing.T, f *holdFixture) {
@@ -75,6 +78,9 @@ func TestRequestEndings(t *testing.T) {
 						t.Errorf("got status %d and %q", w.Code, text)
 					}
 				}
+				answered := time.Now()
+				wantError(t, guard.Wait(t.Context()), nil)
+				wantElapsed(t, answered, 0)
 				f.db.wantEvents(t, c.events)
 			})
 		})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
 	"github.com/quorumlock/quorumlock/internal/storecall"
@@ -58,8 +59,26 @@ func (s *session) Finish(ctx context.Context, result idempotency.Result, err err
 func (s *session) Close() {
 	s.stopTimer()
 	s.releaseLocks()
-	if s.committed {
-		s.scope.afterCommit.run()
+	if !s.committed {
+		return
+	}
+	if s.Window > 0 {
+		running, stop := context.WithCancel(context.WithoutCancel(s.caller))
+		defer stop()
+		s.Calls.After(running, s.Window/3, func() { s.keepWindowOpen(running) })
+	}
+	s.scope.afterCommit.run()
+}
+
+// keepWindowOpen restarts the record's window now and after each third of it, until ctx is done. The
+// client has no response while the AfterCommit functions run, so its next click is still a duplicate.
+func (s *session) keepWindowOpen(ctx context.Context) {
+	for ctx.Err() == nil {
+		// Ignore the error: the operation has committed, and the next restart may succeed.
+		storecall.AwaitFor(ctx, &s.Calls, s.Config.StoreTimeout, func(ctx context.Context) (struct{}, error) {
+			return struct{}{}, s.scope.tx.Retain(ctx)
+		})
+		clock.Sleep(ctx, s.Config.Clock, s.Window/3)
 	}
 }
 

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"database/sql"
 	"net/http"
 	"net/http/httptest"
@@ -108,6 +109,37 @@ func TestTxGuardDeletesWindowedRecordOnlyAfterExpiryGrace(t *testing.T) {
 				t.Errorf("%s after its expiry, the record is kept: %t", c.expired, kept)
 			}
 		}
+	})
+}
+
+func TestSlowAfterCommitOnlyExtendsItsOwnRecord(t *testing.T) {
+	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
+		cfg := httpguard.IdempotentConfig{KeylessWindow: 2 * time.Second}
+		h := protect(t, s.guard(t, 1, pgstore.TxConfig{}), cfg, func(w http.ResponseWriter, r *http.Request) {
+			pgstore.AfterCommit(r.Context(), func(context.Context) {
+				_, err := s.db.Exec(`CREATE TABLE updates ();
+					CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql SET search_path FROM CURRENT
+						AS 'BEGIN INSERT INTO updates DEFAULT VALUES; RETURN NULL; END';
+					CREATE TRIGGER note AFTER UPDATE ON idempotency_record EXECUTE FUNCTION note()`)
+				must(t, err)
+				for _, c := range []struct {
+					owner, left string
+					extended    int64
+				}{{"", "0", 1}, {"", "1 hour", 0}, {"another", "0", 0}} {
+					_, err := s.db.Exec("UPDATE idempotency_record SET owner = owner || $1, expires_at = now() + $2::text::interval, lease_until = now() + $2::text::interval", c.owner, c.left)
+					must(t, err)
+					const updates = "SELECT count(*) FROM updates"
+					for ctx, n := patience(t), queryInt(t, s.db, updates); queryInt(t, s.db, updates) == n; must(t, ctx.Err()) {
+						time.Sleep(10 * time.Millisecond)
+					}
+					if n := queryInt(t, s.db, "SELECT count(*) FROM idempotency_record WHERE expires_at <> lease_until"); n != c.extended {
+						t.Errorf("%+v: %d records have a new expiry", c, n)
+					}
+				}
+			})
+			s.createOrder(w, r)
+		})
+		wantResponse(t, post(h, ""), 201, "")
 	})
 }
 
