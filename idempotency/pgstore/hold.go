@@ -27,7 +27,8 @@ import (
 // re-entrant, so the operation must not lock these keys again.
 //
 // The context limits only the wait, during which the operation occupies its connection. If the
-// keys cannot be acquired, Hold returns the Locker's error, and the transaction remains usable.
+// keys cannot be acquired, Hold returns the Locker's error, and the transaction remains usable. An
+// HTTP handler's rejection, such as status 409, is then not stored, so a retry runs.
 //
 // Never call Guard.Do inside Locker.Do on a key that the same Guard's operations pass to Hold. The
 // lock's holder would wait for their connections, while they wait for its lock.

@@ -24,7 +24,7 @@
 //			ctx := r.Context()
 //			_, err := pgstore.Hold(ctx, locker.WithMaxWait(time.Second), "stock:42")
 //			if errors.Is(err, redlock.ErrHeld) {
-//				http.Error(w, "try again", http.StatusTooManyRequests) // a 409 would be replayed to retries
+//				http.Error(w, "try again", http.StatusTooManyRequests)
 //				return
 //			}
 //			if err != nil {
