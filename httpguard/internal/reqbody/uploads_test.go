@@ -56,7 +56,7 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 	}
 	t.Run("form of outer middleware", func(t *testing.T) {
 		r := guardtest.UploadRequest(t)
-		r.Header.Set("Idempotency-Key", "k1")
+		r.ContentLength = -1 // or the consumed body would be rejected
 		r.ParseMultipartForm(0)
 		guardtest.IsOrder(t, guardtest.Record(once(http.HandlerFunc(guardtest.Created)), r), false)
 		wantFiles(t, 1)

@@ -90,7 +90,7 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 		time.Sleep(time.Second)
 		late := guardtest.Record(h, guardtest.Request("POST", "/orders", "{}"))
 		guardtest.WantProblem(t, late, http.StatusTooManyRequests, "submitted-twice")
-		if after := late.Header.Get("Retry-After"); after != "4" {
+		if after := late.Header.Get("Retry-After"); after != "1" {
 			t.Errorf("Retry-After %s", after)
 		}
 		all.Wait()

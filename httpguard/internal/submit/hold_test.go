@@ -82,7 +82,7 @@ func TestDoubleClickGivesOneOrder(t *testing.T) {
 				handler := slowOrders(c.takes, &orders)
 				disconnect := startSubmission(t, instance(handler))
 				time.Sleep(c.gap)
-				if c.takes < guardtest.DefaultGrace {
+				if c.gap < c.takes && c.takes < guardtest.DefaultGrace {
 					disconnect()
 				}
 				other := instance(handler)
