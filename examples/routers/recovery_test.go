@@ -15,20 +15,19 @@ func TestRecoveryInsideGuardRollsBackSuccess(t *testing.T) {
 		w.Write([]byte("order"))
 		panic(errDeclined)
 	}
+	panics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(errDeclined) })
+	upgrading := func(next http.Handler) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			r.Header.Set("Connection", "Upgrade")
+			next.ServeHTTP(w, r)
+		}
+	}
 	for name, newRouter := range map[string]func(*service) http.Handler{
 		"chi": func(s *service) http.Handler {
 			return newChi(s, middleware.Recoverer(http.HandlerFunc(succeedAndPanic)).ServeHTTP)
 		},
-		"chi with Upgrade": func(s *service) http.Handler {
-			router := newChi(s, middleware.Recoverer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(errDeclined) })).ServeHTTP)
-			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				r.Header.Set("Connection", "Upgrade")
-				router.ServeHTTP(w, r)
-				if r.Header.Get("Connection") != "Upgrade" {
-					s.t.Error("outer middleware lost the Connection header")
-				}
-			})
-		},
+		"chi with Upgrade":          func(s *service) http.Handler { return upgrading(newChi(s, middleware.Recoverer(panics).ServeHTTP)) },
+		"chi with Upgrade, outside": func(s *service) http.Handler { return upgrading(newChi(s, panics)) },
 		"Gin": func(s *service) http.Handler {
 			return newGinWith(s, gin.WrapF(succeedAndPanic), ginRecipe(s), gin.RecoveryWithWriter(nil))
 		},

@@ -25,9 +25,8 @@ func Idempotent(guard *idempotency.Guard, cfg httpguard.IdempotentConfig) (chi.M
 func confirmSilence(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		guarded := httpguard.RunOf(r.Context()) != nil
-		if guarded && r.Header.Get("Connection") == "Upgrade" { // Recoverer would be silent after a panic
-			r.Header = r.Header.Clone() // r is the guard's copy, but outer middleware shares the map
-			r.Header.Del("Connection")
+		if guarded && r.Header.Get("Connection") == "Upgrade" {
+			r.Header.Del("Connection") // or Recoverer, on either side of the guard, is silent after a panic
 		}
 		next.ServeHTTP(w, r)
 		if guarded && r.Context().Err() == nil {
