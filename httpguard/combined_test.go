@@ -81,13 +81,14 @@ func randomFingerprint(s *fingerprint.Scheme, _ *http.Request, _ []byte) (finger
 	return s.Sum([]byte(rand.Text())), nil
 }
 
-func TestSecondClickIsLeftToKeylessWindowThatConfirmsIt(t *testing.T) {
+func TestSecondClickIsLeftToIdempotentThatConfirmsIt(t *testing.T) {
 	const window = 2 * time.Second
 	for name, c := range map[string]struct {
 		cfg  httpguard.IdempotentConfig
 		want int
 	}{
 		"window":       {httpguard.IdempotentConfig{KeylessWindow: window}, http.StatusCreated},
+		"key":          {httpguard.IdempotentConfig{KeyHeader: "X-Key"}, http.StatusCreated},
 		"no window":    {httpguard.IdempotentConfig{}, http.StatusTooManyRequests},
 		"other method": {httpguard.IdempotentConfig{KeylessWindow: window, Methods: []string{"PUT"}}, http.StatusTooManyRequests},
 		"no principal": {httpguard.IdempotentConfig{KeylessWindow: window, Principal: func(*http.Request) string { return "" }}, http.StatusTooManyRequests},
@@ -99,11 +100,16 @@ func TestSecondClickIsLeftToKeylessWindowThatConfirmsIt(t *testing.T) {
 				if c.cfg.RunDegraded {
 					guardtest.Down(s)
 				}
-				h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{}, s.Handler)
-				guardtest.IsOrder(t, guardtest.Record(h, guardtest.Click()), false)
+				h := guardtest.SubmitOnceOn(t, guardtest.NewMemoryLock(), httpguard.SubmitConfig{KeyHeader: "X-Key", Keyed: true}, s.Handler)
+				click := func() guardtest.Answer {
+					r := guardtest.Click()
+					r.Header.Set("X-Key", "k1")
+					return guardtest.Record(h, r)
+				}
+				guardtest.IsOrder(t, click(), false)
 				for range 2 {
 					time.Sleep(300 * time.Millisecond)
-					if got := guardtest.Record(h, guardtest.Click()).Status; got != c.want {
+					if got := click().Status; got != c.want {
 						t.Errorf("got %d, want %d", got, c.want)
 					}
 				}

@@ -61,8 +61,8 @@ type SubmitConfig struct {
 	Message string
 
 	// Keyed also locks the requests that [Idempotent] guards by their key. That rejects requests
-	// which are identical except for their keys. Put Idempotent outside, so that a retry still gets
-	// a replay instead of status 429. A route without Idempotent does not need Keyed.
+	// which are identical except for their keys. Put Idempotent outside, or such a request runs
+	// as soon as the first has finished. A route without Idempotent does not need Keyed.
 	Keyed bool
 
 	// KeyHeader is the name of the request header that carries the idempotency key. It should equal
