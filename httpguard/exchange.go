@@ -22,7 +22,8 @@ type exchange struct {
 	keyless bool     // the client sent no idempotency key
 	opaque  bool     // the body is not fully normalized, so an equivalent one may fail to match
 
-	rec *recorder.Recorder // withholds the handler's response; set by policy.prepare
+	rec   *recorder.Recorder // withholds the handler's response; set by policy.prepare
+	ended context.Context    // done once the client has its answer
 }
 
 // A policy translates between HTTP and one kind of guard. It is a txPolicy or a leasePolicy.
@@ -66,6 +67,9 @@ func (x *exchange) do(next http.Handler) idempotency.Info {
 		return idempotency.Info{}
 	}
 
+	ended, end := context.WithCancel(context.Background())
+	defer end()
+	x.ended = ended
 	ctx, cleanUp := x.policy.prepare(x)
 	defer cleanUp()
 	result, info, err := x.guard.DoWith(ctx, x.request, x.options, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
@@ -96,7 +100,7 @@ func (x *exchange) runHandler(ctx context.Context, ex *idempotency.Execution, ne
 	if ex.Degraded {
 		x.rec.Writer().Header().Set(degradedHeader, "true")
 	}
-	run := &Run{Execution: ex, keyed: !x.keyless}
+	run := &Run{Execution: ex, exchange: x}
 	//lint:ignore SA1029 see runKey
 	reqbody.ServeCopy(next, x.rec.Writer(), x.r.WithContext(context.WithValue(ctx, runKey, run)))
 	returned = true

@@ -58,8 +58,8 @@ type Run struct {
 	// Execution identifies the key and attempt. If its Degraded field is true, the store was
 	// unavailable and only the handler's database can prevent duplicate effects.
 	*idempotency.Execution
-	effect Effect // the outcome that the handler declared through Means; zero if it has not
-	keyed  bool   // the request is guarded by its idempotency key
+	effect   Effect    // the outcome that the handler declared through Means; zero if it has not
+	exchange *exchange // the guarded request, for a SubmitOnce inside
 }
 
 // RunOf returns the [Run] associated with a handler's context, or nil if the

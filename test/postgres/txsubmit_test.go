@@ -1,8 +1,10 @@
 package postgres
 
 import (
+	"context"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
@@ -22,6 +24,10 @@ func TestSubmitOnceWorksInsideAndOutsideTxGuard(t *testing.T) {
 			order := func(w http.ResponseWriter, r *http.Request) {
 				if r.Header.Get("Idempotency-Key") == "first" {
 					wantResponse(t, post(h, "second"), http.StatusTooManyRequests, "")
+					pgstore.AfterCommit(r.Context(), func(context.Context) {
+						time.Sleep(1500 * time.Millisecond) // beyond the lock's least duration
+						wantResponse(t, post(h, "second"), http.StatusTooManyRequests, "")
+					})
 				}
 				s.createOrder(w, r)
 			}
