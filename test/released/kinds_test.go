@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,6 +31,7 @@ var firstFormat = map[string]int{
 	"claim":     7,
 	"path":      8,
 	"duration":  9,
+	"submit":    10,
 }
 
 // forEachStored runs f as a subtest for each format that has a fixture of the given kind,
@@ -421,4 +423,15 @@ func checkBracedKeys(t *testing.T, servers, nodes []string, cfg redlock.Config) 
 			t.Errorf("Acquire(%q) = fencing token %d, %v; want more than the stored counter", key, lease.Fence(), err)
 		}
 	}
+}
+
+func TestStoredSubmissionsRejectDuplicates(t *testing.T) {
+	forEachStored(t, "submit", func(t *testing.T, _ past.Format, urls []string) {
+		locker := dial(t, urls, scene.LockConfig("now"))
+		for _, target := range scene.Submissions {
+			if status, err := scene.Submit(locker, target, func() {}); status != http.StatusTooManyRequests {
+				t.Errorf("POST %s: got %d, %v, want 429", target, status, err)
+			}
+		}
+	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// kinds maps each kind of data that formats 3, 4 and 7 add to the function that stores it.
+// kinds maps each kind of data that formats 3, 4, 7 and 10 add to the function that stores it.
 var kinds = map[string]func(context.Context, *recording) error{
 	"marker":      storeMarker,
 	"readers":     storeReaders,
@@ -24,6 +24,7 @@ var kinds = map[string]func(context.Context, *recording) error{
 	"braces":      storeBracedKeys,
 	"shards":      storeBracedKeys,
 	"claim":       storeMarker,
+	"submit":      storeSubmissions,
 }
 
 // guardKinds maps each fixture that formats 5 and 6 add to the function that writes it.
@@ -127,4 +128,11 @@ func storeBracedKeys(ctx context.Context, r *recording) error {
 		r.waiting.Go(func() { r.waiter.Acquire(ctx, key) })
 	}
 	return r.awaitCount(ctx, len(scene.BracedKeys), " -l- ")
+}
+
+func storeSubmissions(ctx context.Context, r *recording) error {
+	for _, target := range scene.Submissions {
+		r.waiting.Go(func() { scene.Submit(r.holder, target, func() { <-ctx.Done() }) })
+	}
+	return r.awaitCount(ctx, len(scene.Submissions), scene.Holder)
 }

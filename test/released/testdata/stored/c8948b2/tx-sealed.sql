@@ -1,0 +1,72 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.idempotency_record (
+    key text NOT NULL COLLATE pg_catalog."C",
+    fingerprint text NOT NULL,
+    state text NOT NULL,
+    owner text NOT NULL,
+    lease_until timestamp with time zone NOT NULL,
+    attempt bigint NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    taken_over text,
+    holder text NOT NULL,
+    reason text NOT NULL,
+    response bytea,
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT idempotency_record_state_check CHECK ((state = ANY (ARRAY['IN_PROGRESS'::text, 'SUCCESS'::text, 'UNKNOWN'::text])))
+);
+CREATE TABLE public.orders (
+    path text NOT NULL,
+    note text NOT NULL
+);
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/committed:u1:committed', 'v1:4c3c1ccb2922ffdb0d487feefc78a3619d78294e7780f43c53b697e0e202800c', 'SUCCESS', 'J245XUHX2OVHZF6DHMXDFNVCAM', '2027-01-09 11:52:46.32367+00', 1, '2027-01-09 11:52:46.320096+00', NULL, 'a program', '', '\x73026b315af70833a3af05bad4ee58cc587cc06fd0ddba284d188b7f8864c24985781366679fc9fe63a623745d2ac8ccc17da331094a09b8a13d2502a8ac23c85028f85bee221843434cf979e4352f0794cc5cf048bfcf2ab62918a8a43cf28dce4aa15aac6ec270011fa78a084dc5935389a13803b932', '2027-01-10 11:52:47.320096+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/rejected:u1:rejected', 'v1:4235cf53201da4095d25b0181b80f77bf99cfa03b33e03bb5fb512716968bc93', 'SUCCESS', 'WTVV5PJWUNNMGGRQ3NSGIGDIZE', '2027-01-09 11:52:46.328891+00', 1, '2027-01-09 11:52:46.324853+00', NULL, 'a program', '', '\x73026b318be5950710a39b2cca0907142104816e7341609cb1007a6b3d8b3b76443a8bcbdb7e233f15ce3e1eaa00f5c316ca93365d59725142f2ed198815e7cc8ac6e954d5f861844b2f7d8e787b77bc2c9a97b654049d84d8d8a1851aabf77f8a65cefa0365b9cdb94ad1adc879f945de21707f27fe4e', '2027-01-10 11:52:47.324853+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:self-committed', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', 'BLQXUXH3UC4AL2XURYDCVACLAG', '2027-01-09 11:52:46.330213+00', 1, '2027-01-09 11:52:46.330213+00', NULL, 'a program', '', '\x73026b311b15ffa33e717e240ef8a84f0439ada20f92847e9d13527f4eb70dcfc6', '2027-01-10 11:52:47.330213+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0c54d7351fe5e88c08b82441ec3c84bbb2b1a84dd408422ceeab5859f780cabc', 'v1:cca6f9936dc16fc546fc8960cb4d12d73445e6bcbe6a06b3c1246e46053d7343', 'SUCCESS', 'JAU3FI4FQTRX3XXCQM2ATAVYTA', '2027-01-09 11:52:46.333694+00', 1, '2027-01-09 11:52:46.332191+00', NULL, 'a program', '', '\x73026b31e80d6d32820ed596ac0f2d9572db12aef6946cd83d765295495e86c4289ac91c9e46a0a7368dbfd5a942b0112baabf6ca00ba7596bfa312e1412968f4563fd021ebf13bec9d8b872ec8b981eea', '2027-01-10 11:52:47.332191+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-b534b20dd5bd4c730bc27d4fff1e3b04626b0d292b97283cde1444e91e1005f5', 'v1:8a274307176340e2b864eabc6165af880b6985781d6f3aa94ab1dd6e3f274874', 'SUCCESS', 'YETQ5HPZG2HFIBDKFEFKPRMHSR', '2027-01-09 11:52:46.335503+00', 1, '2027-01-09 11:52:46.334501+00', NULL, 'a program', '', '\x73026b31ae7d9efa981ce902191e12bd24ded72964382234330cdb02fc1ca3cbaeb85e6ab7d6b5d16f329ad993a26d20d163841a5d33787b01612dd6c070a9060cc9fc19df388795e0e92d3bb07035e4cf', '2027-01-10 11:52:47.334501+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-cafcd65c2cf75cb51a89f0700a5bb42d2e5cad0ffb022ce8e13cdc9803653d60', 'v1:774ead728d5f1c0c8fd448444309aec71fe468983fcaf86f8d1da129de02a656', 'SUCCESS', 'N753QFSMGG7ELVN533BG5SYTHC', '2027-01-09 11:52:46.3372+00', 1, '2027-01-09 11:52:46.336318+00', NULL, 'a program', '', '\x73026b3131de14b780b45b423dd82e09457359f4179f90e95127d747bbaf9695e36ba66859c4154cc2d572c0754e70a6d1057c34771076624100551002ff6926acaad3bce28b6700591fa81e2655bd3ac0', '2027-01-10 11:52:47.336318+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-5a98c05493b3c8fbdd3a50ef027177d12e6fe23c7571d9310f6289cff934ae2e', 'v1:e82be9e42542aecaae58e7774b900917f2a977b7b33639d5d97eac6192ed7c69', 'SUCCESS', 'SFYFGPGJSLX4HQLKLDNU63CJZA', '2027-01-09 11:52:46.338742+00', 1, '2027-01-09 11:52:46.337954+00', NULL, 'a program', '', '\x73026b31ef0e8cfb88d1af21376aba9ef63532824954bd69d581d93fb684b24bb4ff2d8e07b5b40b1802068aeabb7cfe582ec2f3c41538c5013640bddda568890dd90131b59b0c269199a11dd58a8fbe92', '2027-01-10 11:52:47.337954+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0bdff04436927726cda1487677bbb58babaf7e02651096e7b2506eb248480410', 'v1:1b08c468deab86483d3d48934c95eb354c5632d6db5c7cb40c9cd5e967a72b42', 'SUCCESS', 'OSE4XM3FK6GCJPOKZENRXZMOVY', '2027-01-09 11:52:46.340833+00', 1, '2027-01-09 11:52:46.339961+00', NULL, 'a program', '', '\x73026b3199bb113221d956632d9c0c316922b9b98f644e48b78334c9858c184eee0f72c68be2c702c1f7df712887a3c9187d63b19ad04f6271f4b1c42414875cfeebc8abfdd2bffbd434d0ac990c4f060e', '2027-01-10 11:52:47.339961+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-0d9c69eb11f20446e34c566eaae23b8b24a0d55d54afea384c92ff6c86f67587', 'v1:2c0d0774e25dae9cce959f7be7060275619323cc76c4a0e074964c191b823cd9', 'SUCCESS', '6ICV6TZPWSZZMXEZRJC4RL7EPP', '2027-01-09 11:52:46.344151+00', 1, '2027-01-09 11:52:46.341913+00', NULL, 'a program', '', '\x73026b31f7b0326b724ffbb5107c98956d7f23dde56da0803ee1b672703908967149123626c1df4b8ead930e2ce29faea608760b38603cfe0b4d6b02c44279d76414a949f6edd08b1a4cfdc06c7e1205d8', '2027-01-10 11:52:47.341913+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-1cd99f442185d42208ab154118950af87e357107cab4f6c2cbecff4afe25545f', 'v1:44a61ad6b482422661bc444fdc4bf29facf922542fb6bf267369d45afc53786d', 'SUCCESS', 'EF5ZYJMGFI3CPY6FIBQLKGP4AT', '2027-01-09 11:52:46.346098+00', 1, '2027-01-09 11:52:46.345229+00', NULL, 'a program', '', '\x73026b318bdbcb7b8349833c833ad316966a85f48c213ff34b3c9f5aaab6c1782e7a51fde6887f6da301c8aa635d9e3f942902ba83637e553221fcf1ed0328d8b41fcaceb511c0745b1716bab8bd755d88', '2027-01-10 11:52:47.345229+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-fff39995518ac9a8d65aeb8047e1c18f4ceb4d19224431c5982a1c32c5364479', 'v1:b8784d0b9dd037de076970ad4eeb7f03aa6ad427b2827b71434bb8f43588fe43', 'SUCCESS', 'PM3JPCPVWEK2TG5HYUHYQACMBR', '2027-01-09 11:52:46.34709+00', 1, '2027-01-09 11:52:46.346599+00', NULL, 'a program', '', '\x73026b31b92ad1ac2b3f560e18abde47daa230b3f6b18df568ccfd8aa3725f09512edf547fb139949a96e633b18d3766624e13f7946e052840c81a397bdfbf9774fcb5c97c4bd4dc320f2c14dd89349bd1', '2027-01-10 11:52:47.346599+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-aaebe7b1c0c3cb73dbc7606a3bc3f9706b4874d2ecdc3808a37c34dbf3ff11b7', 'v1:cc900c0a0bc201b4efae0ab0c4843f37379ca6bef2a6d3f0d02f005e996a6dfb', 'SUCCESS', 'UMEI6QG7HLLXRQEWNL6AURMJZK', '2027-01-09 11:52:46.348824+00', 1, '2027-01-09 11:52:46.347755+00', NULL, 'a program', '', '\x73026b31c3e1696398718e91bf6306d8a9f985dca2378270749ade21826661b3ba8e69b81efdb4ff37aef75c30ba9557fe4eb02b6df70e270e6f439d853b1a7bbc05042581aa9985105831f90dd324b668', '2027-01-10 11:52:47.347755+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-72d80ccec7c0fc3392460fc88514c4fc882f3fe9c65de29439ac56b0f2a48e70', 'v1:d3c4f26d2668781c561ae26c52f12029dce20d53d6f877d5ed5e4d2463571f92', 'SUCCESS', 'VF4CDXVTBEJ5QVUIIXRP66UY37', '2027-01-09 11:52:46.350192+00', 1, '2027-01-09 11:52:46.349397+00', NULL, 'a program', '', '\x73026b314f68057652ce7d002808a58f157926ec14eb54cf507544b6f71f6ada8e00a354be5bf60efd5a6e8cbd2a159dc5269bccc4662c1ae36298359ed3b627c486dc0c701f2289b69efc163cebfa94be', '2027-01-10 11:52:47.349397+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-6c7facc89c21fbc9cbef8e91e4a6202e46f79a63dd6bc5561abbd15b9932245f', 'v1:f8bb1bca5c761061b63377a8865199a6dc560ccbdf9fc3c3c0e45e4c15d55b24', 'SUCCESS', 'FZCXY23OCKNUWLJZPFHNLCJVAY', '2027-01-09 11:52:46.351572+00', 1, '2027-01-09 11:52:46.350828+00', NULL, 'a program', '', '\x73026b311de1796b548f888cfeaefc555ed7f29f296eaee5bd595bc9cf58f503e31691aae0c499a28b5447749b8c9c0429806014631a5af44407c3255b58b2a6d7bcf72bccdc410da5326f898980fabf15', '2027-01-10 11:52:47.350828+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/7/cancel:u1:%1Fkeyless-17edbc9d5b3892d061c02b417d067202f5fd42dc83c704507ba0d9194df4f047', 'v1:feffb547f073f73d90a39b92463458c11a7c054ccb65f4e3ba5d6f34f8eeb866', 'SUCCESS', '3W7QOBGHAQI6YFF5CGJXR4KWLY', '2027-01-09 11:52:46.35326+00', 1, '2027-01-09 11:52:46.35203+00', NULL, 'a program', '', '\x73026b318087b80409e90ecbe44e3a1c405840e7a41df48c1b4703a559ce863713e9d2436061dd7f0edec06d684743fd6b85b6af0d251d44c211ffd14da800750817d1bc5f7fa06199917e3fdd91178609', '2027-01-10 11:52:47.35203+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-27ad208ca658c73f635d9a5e6f3051fa56ce5962302137149d8cf0430b889bde', 'v1:c062de4b314bb02f4d1da12faea42a34bc8fbda3a3020e030b92efcafb7b85ff', 'SUCCESS', 'OYUM6S3JGT37S6UYUTB7AYAG4E', '2027-01-09 11:52:46.355095+00', 1, '2027-01-09 11:52:46.353971+00', NULL, 'a program', '', '\x73026b314c82f69b55ed44be7e23facf7a0a9ce38ae46022ed12799ae492ba535bc3a58da2da4a6568f006b6ffe0c59a7ecc693af1cb27f4829ec8b114ff0bb7588cbc355bf89bb9f1436baa4073df76fc', '2027-01-10 11:52:47.353971+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/a%252Fb/%25C3%25A9:u1:%1Fkeyless-ba5da6696ca3e61591a31ef46910d4e1ba5ae12124be45e13c843aa37c2d7c74', 'v1:2e7f3e6a04e506542c6819598a112f52735a02f6b12492763145a898a8852052', 'SUCCESS', 'UWJTVKV3URBMBD5UXGP77BJQLF', '2027-01-09 11:52:46.356064+00', 1, '2027-01-09 11:52:46.355657+00', NULL, 'a program', '', '\x73026b3170e6f24af08d83cae1efc1e5fc9cb1b00c383a921eee6a2a6a1a7d64f73af7bf3db7ee8a5eb37e1ce8c394a252f11f30504131362191ec6b6f0df0c0aebfc50bfa96b8be3b1ba383a542548202', '2027-01-10 11:52:47.355657+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders:u1:%1Fkeyless-8a69d5aa2065fd706bbc8172dc63a126d36ad1d5bfbec916ab54e9bae39d5a1b', 'v1:b45c180449d8190351cae9e3272d28a2d84279461f4173f5e96831ddf33a7d19', 'SUCCESS', 'FQQUI4TVK4R7AL2RX75TMSPCMS', '2027-01-09 11:52:46.356875+00', 1, '2027-01-09 11:52:46.356536+00', NULL, 'a program', '', '\x73026b310967f573e9db9d1975ae76dcc1a3e78942218b54f207cf9a133130d7a8baa11f2dbfd1277b0aeebed0e32516de65511dba77a9b183c09af49ede2eef5908ec907ca08ab8a28a219388de38a98c', '2027-01-10 11:52:47.356536+00');
+INSERT INTO public.idempotency_record VALUES ('POST%20/orders/self-committed:u1:%1Fkeyless-c30b7091d19c3974dd2134d84962e58cdbbbbf179a83fa66b4a628d84be2d3b0', 'v1:c568796bccb4aea82d8cf7540038e67f4c4bcca4b7e7aec4e44dc82aaffd4257', 'SUCCESS', '2BUYCWVNMJLYIIF56OOMNFGLWL', '2027-01-09 11:52:46.357187+00', 1, '2027-01-09 11:52:46.357187+00', NULL, 'a program', '', '\x73026b31aaa96ce1c104c43cd1e5de3d727ec134c299bf2587e4de86c6f315290b', '2027-01-10 11:52:47.357187+00');
+INSERT INTO public.orders VALUES ('/orders/committed', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/7/cancel', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/a/b/é', 'then');
+INSERT INTO public.orders VALUES ('/orders', 'then');
+INSERT INTO public.orders VALUES ('/orders/self-committed', 'then');
+ALTER TABLE ONLY public.idempotency_record
+    ADD CONSTRAINT idempotency_record_pkey PRIMARY KEY (key);
+CREATE INDEX idempotency_record_expires_at ON public.idempotency_record USING btree (expires_at);
+CREATE INDEX idempotency_record_open ON public.idempotency_record USING btree (key) WHERE (state <> 'SUCCESS'::text);
