@@ -2,10 +2,12 @@ package postgres
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -184,20 +186,34 @@ func TestHoldKeepsConnectionWhenItsContextExpires(t *testing.T) {
 }
 
 // The claim's row lock lasts until the commit, so it does not matter that the lease ends earlier.
-func TestDetachedAcquireWithFenceClaimKeepsStockExact(t *testing.T) {
+func TestFenceClaimOnTxKeepsStockExact(t *testing.T) {
 	s, locker := newShop(t, directDrivers[0]), patientLocker(t)
 	s.addStock(t)
 	run(t, "SET LOCAL search_path = "+s.schema+";"+fence.Schema)
 	s.dsn += " search_path=" + s.schema
 	h := protect(t, s.guard(t, 5, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
 		ctx := r.Context()
-		lease, err := locker.Acquire(context.WithoutCancel(ctx), "stock:42")
-		if err == nil {
-			defer lease.Release(ctx)
-			err = errors.Join(fence.Table("").Claim(ctx, pgstore.Tx(ctx), lease.Key(), lease.Fence()), s.sell(ctx, ""))
+		sell := func(ctx context.Context, lease *redlock.Lease) error {
+			return errors.Join(fence.Table("").Claim(ctx, pgstore.Tx(ctx), lease.Key(), lease.Fence()), s.sell(ctx, ""))
 		}
-		respondWithOrder(w, "", err)
+		switch form, _, _ := strings.Cut(r.Header.Get("Idempotency-Key"), "-"); form {
+		case "Do":
+			respondWithOrder(w, "", locker.Do(ctx, "stock:42", sell))
+		case "Hold":
+			leases, err := pgstore.Hold(ctx, locker, "stock:42")
+			wantErr(t, form, err, nil)
+			respondWithOrder(w, "", sell(ctx, leases["stock:42"]))
+		default:
+			lease, err := locker.Acquire(context.WithoutCancel(ctx), "stock:42")
+			wantErr(t, form, err, nil)
+			defer lease.Release(ctx)
+			respondWithOrder(w, "", sell(ctx, lease))
+		}
 	})
-	concurrently(20, func() { wantResponse(t, post(h, ""), 201, "") })
+	concurrently(10, func() {
+		wantResponse(t, post(h, "Do-"+rand.Text()), 500, "pgstore.Hold")
+		wantResponse(t, post(h, "Hold-"+rand.Text()), 201, "")
+		wantResponse(t, post(h, "Acquire-"+rand.Text()), 201, "")
+	})
 	s.wantSold(t, 20)
 }
