@@ -2,6 +2,7 @@ package reqbody_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
+	"github.com/quorumlock/quorumlock/httpguard/internal/reqbody"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
@@ -56,9 +58,8 @@ func TestMiddlewareRemovesUploadsOfItsCopies(t *testing.T) {
 	}
 	t.Run("form of outer middleware", func(t *testing.T) {
 		r := guardtest.UploadRequest(t)
-		r.ContentLength = -1 // or the consumed body would be rejected
 		r.ParseMultipartForm(0)
-		guardtest.IsOrder(t, guardtest.Record(once(http.HandlerFunc(guardtest.Created)), r), false)
+		reqbody.ServeCopy(http.HandlerFunc(guardtest.Created), httptest.NewRecorder(), r.WithContext(t.Context()))
 		wantFiles(t, 1)
 	})
 }
