@@ -33,9 +33,13 @@ func connectAndEnableEviction(t *testing.T) (*server, *client) {
 func TestEvictingServerGrantsNoLock(t *testing.T) {
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
+	provision(t, long, s)
 	s.enableEviction()
-	c := newClient(t, nodesOf(s), redlock.Config{})
-	c.wantRefused(s, evictionRefusal)
+	_, err := redlock.Audit(t.Context(), nodesOf(s), long)
+	check(t, err)
+	s.marker() // an audit leaves it
+	newClient(t, nodesOf(s), redlock.Config{}).wantRefused(s, evictionRefusal)
+	poll.Until(t, "the marker to end", func() bool { return !s.Has(markerKey) })
 	wantEmpty(t, s)
 }
 

@@ -2,6 +2,7 @@ package markers
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -75,6 +76,14 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 			time.Sleep(policyInterval)
 			evictLock(w)
 		}}, none, nil},
+		{scenario{name: "eviction noticed, then disabled", reconnects: true, fault: func(w *world) {
+			w.victim.enableEviction()
+			evictLock(w)
+			poll.UntilWithBackoff(w.t, "A to refuse the victim", func() bool {
+				return w.bestEffort || isRefusal(w.a.TryDo(w.t.Context(), "other", func(context.Context, *redlock.Lease) error { return nil }))
+			})
+			w.victim.Do("config", "set", "maxmemory", 0)
+		}}, byClient[causes]{causes{node.CauseDataLoss, node.CauseNewVoter}, causes{node.CauseNewMarker}}, lasting},
 		{scenario{name: "keys deleted by pattern", fault: command("eval", "return redis.call('DEL', unpack(redis.call('KEYS', '*')))", 0)}, dataLoss, nil},
 		{scenario{name: "lagging replica promoted", listA: lone, listB: lone, spares: 1, setup: attachStaleReplica, fault: moveEndpoint}, failover, fenced},
 		{scenario{

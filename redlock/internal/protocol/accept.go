@@ -153,6 +153,10 @@ func (v *Voters) acceptChangedMarker(n *member, r markerReading) {
 	suspended := r.received - r.at
 	until := v.rules.quarantineEnd(r.at, r.quarantineLength-elapsed, suspended)
 	cause, what, ago := n.marker.explainChange(r, elapsed)
+	wasBarred := n.unreported && n.cause == node.CauseNewVoter
+	if wasBarred && cause == node.CauseDataLoss { // clients end the marker of a node that evicts
+		cause, what = n.cause, n.what
+	}
 	n.quarantine(until, r.at-ago, cause, what)
 	n.marker = v.newWatch(r)
 }
