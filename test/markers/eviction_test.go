@@ -20,12 +20,14 @@ const (
 	evictionRefusal = "set maxmemory-policy to noeviction"
 )
 
-// connectAndEnableEviction returns a client that connected to a server before it began to evict.
-func connectAndEnableEviction(t *testing.T) (*server, *client) {
+// connectAndEnableEviction returns a client that connected to a server before it began to evict, and
+// before its user got the given ACL rules.
+func connectAndEnableEviction(t *testing.T, rules ...any) (*server, *client) {
 	s := startServer(t, redisproc.Options{})
 	provision(t, long, s)
 	c := newClient(t, nodesOf(s), long)
 	c.cycle(lockKey)
+	s.Do(append([]any{"acl", "setuser", "default"}, rules...)...)
 	s.enableEviction()
 	return s, c
 }
@@ -45,12 +47,19 @@ func TestEvictingServerGrantsNoLock(t *testing.T) {
 
 func TestLaterEvictionStopsGrantsWithinSecond(t *testing.T) {
 	parallel(t)
-	for name, silence := range map[string]time.Duration{"busy": 0, "idle": policyInterval} {
+	for name, tc := range map[string]struct {
+		silence       time.Duration
+		rule, refusal string
+	}{
+		"busy":        {0, "+info", evictionRefusal},
+		"idle":        {policyInterval, "+info", evictionRefusal},
+		"INFO denied": {0, "-info", "permit INFO"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, c := connectAndEnableEviction(t)
+			s, c := connectAndEnableEviction(t, tc.rule)
 			enabled, calls := time.Now(), 0
-			time.Sleep(silence)
+			time.Sleep(tc.silence)
 			poll.Until(t, "a refusal", func() bool {
 				calls++
 				began := time.Since(enabled)
@@ -58,8 +67,10 @@ func TestLaterEvictionStopsGrantsWithinSecond(t *testing.T) {
 				if err == nil && began > policyInterval {
 					t.Fatalf("got a lock %v after eviction was enabled", began)
 				}
-				return strings.Contains(fmt.Sprint(err), evictionRefusal)
+				return strings.Contains(fmt.Sprint(err), tc.refusal)
 			})
+			s.Do("acl", "setuser", "default", "+info")
+			poll.Until(t, "the marker to end", func() bool { return !s.Has(markerKey) })
 			s.Do("config", "set", "maxmemory-policy", "noeviction")
 			c.wantQuarantined(lockKey, node.CauseNewVoter) // the server may have evicted locks
 		})

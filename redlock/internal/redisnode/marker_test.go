@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -158,7 +159,7 @@ func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
 	}
 	keeps, evicts := info(1000, "noeviction"), info(1000, "volatile-lru")
-	const ttl = ":9\r\n"
+	const ttl, denied = ":9\r\n", "NOPERM this user has no permissions to run the 'info' command"
 	for name, tc := range map[string]struct {
 		replies    string
 		roundTrips int
@@ -166,7 +167,9 @@ func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
 	}{
 		"noeviction":               {bothGranted + keeps + ttl, 1, nil},
 		"no limit":                 {bothGranted + info(0, "allkeys-lru") + ttl, 1, nil},
-		"denied":                   {bothGranted + "-NOPERM this user has no permissions to run the 'info' command\r\n" + ttl, 1, nil},
+		"denied":                   {bothGranted + "-" + denied + "\r\n" + ttl, 1, rediserr.Error(denied)},
+		"denied, but allowed":      {bothGranted + "-" + denied + "\r\n" + ttl, 1, nil},
+		"denied until a login":     {bothGranted + "-" + denied + "\r\n" + ttl + "+OK\r\n" + bothGranted + keeps + ttl, 2, nil},
 		"unsupported":              {bothGranted + "-ERR section (memory) is not supported\r\n" + ttl, 1, nil},
 		"evicts":                   {bothGranted + evicts + ttl, 1, errEvicts},
 		"evicts, RESP3":            {bothGranted + "=50\r\ntxt:maxmemory:1000\r\nmaxmemory_policy:allkeys-lru\r\n\r\n" + ttl, 1, errEvicts},
@@ -177,9 +180,13 @@ func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			socket := newScriptedSocket(t, tc.replies)
 			c := newRedisConn(socket, time.Minute)
-			c.opened = c.opened.Add(-policyInterval)
+			c.opened, c.allowsUnidentified = c.opened.Add(-policyInterval), strings.HasSuffix(name, "allowed")
+			if strings.HasSuffix(name, "login") {
+				provider := providerOf(&redis.Options{CredentialsProvider: func() (string, string) { return "new", "secret" }})
+				c.login = loginRenewal{provider: provider, wait: time.Minute, timeout: time.Minute, pending: make(chan struct{}, 1)}
+			}
 			got, err := c.SendAndProbe(t.Context(), acquireAndExtend(), "m")
-			if !errors.Is(err, tc.err) || err == nil && got != 9 {
+			if fmt.Sprint(err) != fmt.Sprint(tc.err) || err == nil && got != 9 {
 				t.Errorf("got %d, %v; want 9 or the error %v", got, err, tc.err)
 			}
 			if closed := c.closeReason() != nil; closed != (tc.err != nil) {
