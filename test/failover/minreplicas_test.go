@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -78,6 +79,17 @@ func TestMasterWithoutMinReplicasIsRefused(t *testing.T) {
 			lockOnce(ctx, t, l)
 		}
 		checkFindings(ctx, t, cfg, fromURL(t, d.url()), redlock.Warning)
+
+		accepting := newLocker(t, allowed, fromURL(t, d.url()))
+		lockOnce(ctx, t, accepting)
+		setOnAll(ctx, t, d.Members(), "min-replicas-to-write", "0")
+		time.Sleep(time.Second) // how long a connected client may take to notice
+		for i, l := range refused {
+			if _, err := l.TryAcquire(ctx, fmt.Sprint(i)); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("after the setting was removed: got %v, want ErrNoQuorum", err)
+			}
+		}
+		lockOnce(ctx, t, accepting)
 	})
 }
 
