@@ -122,11 +122,13 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 	return c.queryAbsentReplicas(ctx, f)
 }
 
-// parseClusterInfo returns the fields of a reply to CLUSTER INFO. While the cluster is down, it takes
-// cluster_size from CLUSTER SLOTS if it can: a master counts the shards only 2 s after its start.
+// parseClusterInfo returns the fields of a reply to CLUSTER INFO. If cluster_size may be outdated, it
+// takes that from CLUSTER SLOTS if it can. A master counts the shards only 2 s after its start, and Redis
+// does not count them again after an atomic slot migration.
 func (c *redisConn) parseClusterInfo(ctx context.Context, reply string) (map[string]string, error) {
 	fields := parseInfo(reply)
-	if fields["cluster_state"] != "fail" {
+	mayHaveGrown := fields["cluster_size"] == "1" && fields["cluster_known_nodes"] != "1"
+	if fields["cluster_state"] != "fail" && !mayHaveGrown {
 		return fields, nil
 	}
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
@@ -140,7 +142,9 @@ func (c *redisConn) parseClusterInfo(ctx context.Context, reply string) (map[str
 			masters[slot.Nodes[0].ID] = true
 		}
 	}
-	fields["cluster_size"] = strconv.Itoa(len(masters))
+	if len(masters) > 0 {
+		fields["cluster_size"] = strconv.Itoa(len(masters))
+	}
 	return fields, err
 }
 

@@ -42,6 +42,16 @@ func TestShardFollowsItsSlot(t *testing.T) {
 		t.Errorf("subscribing on the previous master: %v, want MOVED", err)
 	}
 
+	// After an atomic slot migration, Redis reports the earlier size.
+	asked := connect()
+	for _, step := range [][2]string{{"-cluster", "1"}, {"+cluster", "3"}} {
+		must(asked.conn.ACLSetUser(ctx, "default", step[0]).Err())
+		fields, err := asked.parseClusterInfo(ctx, "cluster_state:ok\r\ncluster_size:1\r\ncluster_known_nodes:3\r\n")
+		if err != nil || fields["cluster_size"] != step[1] {
+			t.Errorf("with %s: got %v, %v; want the size %s", step[0], fields, err, step[1])
+		}
+	}
+
 	seed := redis.NewClient(&redis.Options{Addr: c.Addrs()[2]})
 	defer seed.Close()
 	must(seed.ClusterDelSlots(ctx, 16000).Err())
