@@ -58,6 +58,14 @@ func (r *rotation) node() redlock.Node {
 	return redlock.Redis(&redis.Options{Addr: r.addr(), DialTimeout: patience, CredentialsProviderContext: r.credentials})
 }
 
+// hookedNode returns a node that logs in through OnConnect, as the user that the provider names.
+func (r *rotation) hookedNode() redlock.Node {
+	return redlock.Redis(&redis.Options{Addr: r.addr(), DialTimeout: patience, OnConnect: func(ctx context.Context, conn *redis.Conn) error {
+		user, password, _ := r.credentials(ctx)
+		return conn.AuthACL(ctx, user, password).Err()
+	}})
+}
+
 // lock returns a Locker on r.node, and a lease that it has acquired as the current user.
 func (r *rotation) lock(t *testing.T, features string) (*redlock.Locker, *redlock.Lease) {
 	t.Helper()
@@ -213,6 +221,25 @@ func TestLockerLeavesFaultyUserAfterCorrection(t *testing.T) {
 	}
 }
 
+func TestDenialRepeatsOnConnectOnceASecond(t *testing.T) {
+	t.Parallel()
+	ctx, r := t.Context(), startRotation(t)
+	r.setUser("new", "resetkeys", "~*marker")
+	r.provide(as("new"))
+	cfg, start := r.provisioned(t, ""), time.Now()
+	l := newLocker(t, []redlock.Node{r.hookedNode()}, cfg)
+	poll.Until(t, "a second login", func() bool {
+		wantText(t, l.TryDo(ctx, "key", nothing), "no quorum")
+		return r.asked.Load() > 1
+	})
+	if logins, took := r.asked.Load(), time.Since(start); logins > 1+int64(took/time.Second) {
+		t.Errorf("logged in %d times within %v", logins, took)
+	}
+	r.provide(as("old"))
+	time.Sleep(time.Second) // the least time between two logins
+	check(t, l.TryDo(ctx, "key", nothing))
+}
+
 func TestSlowProviderDelaysNoCallAndHelpsLaterOnes(t *testing.T) {
 	t.Parallel()
 	r := startRotation(t)
@@ -353,12 +380,7 @@ func TestIdleLockerRepeatsOnConnectIfPingIsDenied(t *testing.T) {
 	t.Parallel()
 	r := startRotation(t)
 	r.setUser("old", "-info")
-	login := func(ctx context.Context, conn *redis.Conn) error {
-		user, password, _ := r.credentials(ctx)
-		return conn.AuthACL(ctx, user, password).Err()
-	}
-	n := redlock.Redis(&redis.Options{Addr: r.addr(), DialTimeout: patience, OnConnect: login})
-	held, err := tryAcquire(t, []redlock.Node{n}, config("BestEffort"), "held")
+	held, err := tryAcquire(t, []redlock.Node{r.hookedNode()}, config("BestEffort"), "held")
 	check(t, err)
 	r.provide(as("new"))
 	r.setUser("old", "reset")
