@@ -136,7 +136,8 @@ func checkServerInfo(fields map[string]string, allowEviction bool) error {
 	}
 	policy := fields["maxmemory_policy"]
 	if !allowEviction && policy != "noeviction" && fields["maxmemory"] != "0" {
-		report("redisstore: maxmemory-policy is %q: records can be evicted; set it to noeviction, or set Config.AllowEviction", policy)
+		report("redisstore: maxmemory-policy is %q: records can be evicted; use a separate server, "+
+			"or set it to noeviction, after which a full server rejects all writes, or set Config.AllowEviction", policy)
 	}
 	if fields["aof_enabled"] != "1" {
 		report("redisstore: appendonly is off: a restart can lose records; set it to yes")

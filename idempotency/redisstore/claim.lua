@@ -67,7 +67,8 @@ local function eviction()
   end
   local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
   if policy and policy ~= 'noeviction' then
-    return 'EVICTING the server can evict records (maxmemory-policy ' .. policy .. '): set maxmemory-policy to noeviction'
+    return 'EVICTING the server can evict records (maxmemory-policy ' .. policy .. '): use a separate server, or set ' ..
+      'maxmemory-policy to noeviction, after which a full server rejects all writes'
   end
 end
 

@@ -60,7 +60,7 @@ func TestEvictedRecordDoesNotRunTwice(t *testing.T) {
 	if !errors.Is(err, idempotency.ErrStoreUnavailable) || runs.Load() != 1 {
 		t.Fatalf("retry: got %v after %d runs, want ErrStoreUnavailable after one", err, runs.Load())
 	}
-	for _, want := range []string{"maxmemory-policy volatile-lru", "noeviction", "AllowEviction"} {
+	for _, want := range []string{"maxmemory-policy volatile-lru", "separate server", "noeviction", "rejects all writes", "AllowEviction"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error %q does not mention %q", err, want)
 		}

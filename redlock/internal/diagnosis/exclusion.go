@@ -170,7 +170,7 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 	}
 	return &exclusion{
 		why: "does not report its identity (" + reason + ")",
-		fix: a.identityFix() + "; the run_id is needed to detect restarts that lose locks. To vote without it, " + allow,
+		fix: a.identityFix() + "; without that, a restart or eviction may go unnoticed, and give a lock two holders. To accept that, " + allow,
 	}
 }
 

@@ -132,7 +132,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"INFO refused": {func(a []Answer, _ *Rules) {
 			a[1].Facts.RunID, a[1].Facts.Refused, a[1].Facts.RefusedInfo = "", []string{"info"}, "NOPERM no"
 		}, "13", []string{
-			"problem n2: does not report its identity (INFO: NOPERM no): ACL SETUSER … +info; the run_id is needed to detect restarts that lose locks",
+			"problem n2: does not report its identity (INFO: NOPERM no): ACL SETUSER … +info; without that, a restart or eviction may go unnoticed",
 		}},
 		"INFO without run_id": {func(a []Answer, _ *Rules) { a[1].Facts.RunID = "" }, "13", []string{
 			"problem n2: does not report its identity (INFO has no run_id): bypass any proxy that filters INFO",
@@ -231,7 +231,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 
 		// Eviction and persistence.
 		"evicting": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 100<<20, "volatile-ttl" }, "13", []string{
-			"problem n2: is not a voter: it can evict locks (maxmemory-policy volatile-ttl): set maxmemory-policy to noeviction",
+			"problem n2: is not a voter: it can evict locks (maxmemory-policy volatile-ttl): use a separate small server",
 		}},
 		"a policy without a limit": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 0, "allkeys-lru" }, "123", nil},
 		"a limit without a policy": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory = 1 << 30 }, "123", nil},

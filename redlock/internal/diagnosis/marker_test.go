@@ -159,8 +159,9 @@ func TestJudgeAdvisesReplicasBeforeRequiringThem(t *testing.T) {
 			facts.Discovery, facts.Unreported = f.Discovery, f.Unreported
 			facts.Cluster, facts.ClusterShards, facts.ClusterNodes = f.Cluster, f.ClusterShards, f.ClusterNodes
 			const want = "connect two replicas first, because a master without one will reject all writes, and then set min-replicas-to-write 1"
-			if got := fmt.Sprint(judgeFacts(a, r).Findings); strings.Count(got, want) != 1 {
-				t.Errorf("%s, AllowUnidentified %t: want %q once in %s", f.Discovery, allow, want, got)
+			got := fmt.Sprint(judgeFacts(a, r).Findings)
+			if strings.Count(got, want) != 1 || strings.Contains(got, "before you move slots") != f.Cluster {
+				t.Errorf("%s, AllowUnidentified %t: want %q once, and advice on slots for a Cluster, in %s", f.Discovery, allow, want, got)
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/optional"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -70,20 +71,19 @@ func (r Rules) checkVoter(p node.Peer, t optional.Traits) error {
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
 			"upgrade the server if you can, or unset Strict and use independent masters without replicas" + rediserr.SeeMoving + rediserr.OrBestEffort}
 	case p.Eviction != "":
-		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + evictionFix(p) + rediserr.OrBestEffort}
+		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + r.evictionFix(p, t) + rediserr.OrBestEffort}
 	case p.Failover && p.Proxied && p.RunID == "":
 		return &BarredError{Bar: Unverifiable, why: "it fails over, and does not report its identity, which is needed to detect that: " +
 			infoFix(p) + unidentifiedReason(p) + rediserr.OrBestEffort}
 	case (p.RunID == "" || p.ClusterNodes < 0) && !r.Anonymous:
-		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
-			infoFix(p) + ", or " + AllowFix(r, p) + unidentifiedReason(p) + rediserr.OrBestEffort}
+		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so a restart or eviction may go unnoticed, and give a lock two holders: " +
+			infoFix(p) + "; or, to accept that, " + AllowFix(r, p) + unidentifiedReason(p) + rediserr.OrBestEffort}
 	case !r.Anonymous && (p.Proxied || p.EvictionUnknown):
 		return &BarredError{Bar: Unverifiable, why: "it " + describeUnreported(p) + ", and two clients could hold the same lock: " +
 			"use another server" + rediserr.SeeMoving + " or, to accept that, " + AllowFix(r, p) + rediserr.OrBestEffort}
 	case t.WritesAlone && !t.NeedsReplicas && !r.Anonymous:
 		return &BarredError{Bar: Replaceable, why: "it lacks min-replicas-to-write, so it would keep granting locks after a replica has replaced it: " +
-			ReplicasFirst + ", and then set min-replicas-to-write 1 on every server, with min-replicas-max-lag above 0; " +
-			"if the provider forbids that, " + AllowFix(r, p) + " to accept the risk" + rediserr.OrBestEffort}
+			MinReplicasFix(p.ClusterNodes != 0) + "; if the provider forbids that, " + AllowFix(r, p) + " to accept the risk" + rediserr.OrBestEffort}
 	case r.needsHashTag(p):
 		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and its marker key covers only one: " + hashTagFix}
 	}
@@ -120,17 +120,31 @@ func AllowFix(r Rules, p node.Peer) string {
 	return allow
 }
 
-// ReplicasFirst precedes the advice to set min-replicas-to-write, which takes effect at once.
-const ReplicasFirst = "connect two replicas first, because a master without one will reject all writes"
+// MinReplicasFix returns the advice to set min-replicas-to-write, which takes effect at once.
+func MinReplicasFix(inCluster bool) string {
+	const fix = "connect two replicas first, because a master without one will reject all writes, " +
+		"and then set min-replicas-to-write 1 on every server, with min-replicas-max-lag above 0"
+	if inCluster {
+		return fix + "; attach replicas to any new master before you move slots to it, or Redis 8.4 to 8.10 can lose the moved keys"
+	}
+	return fix
+}
 
 const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}: (that renames the keys, so stop all clients first)"
 
-// evictionFix explains how to stop p from evicting keys.
-func evictionFix(p node.Peer) string {
+// evictionFix returns the advice for a server p that evicts keys. It names any further reason to bar p,
+// so that nobody stops a cache from evicting in vain.
+func (r Rules) evictionFix(p node.Peer, t optional.Traits) string {
+	change := "set maxmemory-policy to noeviction"
 	if p.Eviction == "eviction" { // Dragonfly's only such policy
-		return "start Dragonfly without --cache_mode"
+		change = "start Dragonfly without --cache_mode"
 	}
-	return "set maxmemory-policy to noeviction"
+	fix := "use a separate small server" + rediserr.SeeMoving + ", or " + change + ", after which a full server rejects all writes, also your application's"
+	p.Eviction = ""
+	if next, ok := errors.AsType[*BarredError](r.checkVoter(p, t)); ok {
+		fix += "; it would then still be refused, because " + strings.NewReplacer(rediserr.SeeMoving, "", rediserr.OrBestEffort, "").Replace(next.why)
+	}
+	return fix
 }
 
 // ClusterFix explains how to use a cluster as a node.
@@ -158,7 +172,7 @@ func unidentifiedReason(p node.Peer) string {
 func infoFix(p node.Peer) string {
 	switch rediserr.Of(rediserr.Error(p.Untold)) {
 	case rediserr.Command:
-		return "permit INFO, and in cluster mode CLUSTER INFO"
+		return "permit INFO with " + rediserr.Permit("info") + ", and in cluster mode +cluster|info"
 	case rediserr.Unknown:
 		return rediserr.Restore("info")
 	}

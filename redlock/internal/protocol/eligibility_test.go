@@ -44,7 +44,8 @@ func TestCheckVoter(t *testing.T) {
 		"Strict, 6.2.7":                  {rules: strict, peer: node.Peer{RunID: "a", Version: "6.2.7"}},
 		"Strict, 10.0":                   {rules: strict, peer: node.Peer{RunID: "a", Version: "10.0"}},
 
-		"evicts":                  {peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, bar: Evicting, want: "set maxmemory-policy to noeviction"},
+		"evicts":                  {peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, bar: Evicting, want: "noeviction, after which a full server rejects all writes"},
+		"evicts behind a proxy":   {peer: node.Peer{RunID: "a", Proxied: true, Eviction: "volatile-lru"}, bar: Evicting, want: "still be refused, because it is behind a proxy"},
 		"evicts, allowed":         {rules: allow, peer: node.Peer{RunID: "a", Eviction: "allkeys-lru"}, bar: Evicting, want: "can evict"},
 		"evicts without a marker": {rules: allow, peer: node.Peer{Eviction: "allkeys-lru"}, bar: Evicting, want: "can evict"},
 		"Dragonfly as a cache":    {peer: node.Peer{Eviction: "eviction"}, bar: Evicting, want: "without --cache_mode"},
