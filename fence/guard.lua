@@ -16,7 +16,7 @@ do
   local function fence(text)
     return text and string.find(text, '^%d+$') and tonumber(text) < 9007199254740992 and tonumber(text)
   end
-  -- Returns the policy by which the server can evict a key without a TTL, if INFO shows one.
+  -- Returns the policy by which the server may evict a key without a TTL, if INFO shows one.
   local function eviction()
     if redis.acl_check_cmd then -- from Redis 7; unlike a denied call, it is not logged
       local known, allowed = pcall(redis.acl_check_cmd, 'INFO', 'memory')
@@ -27,7 +27,9 @@ do
       pcall(redis.replicate_commands) -- a script that is replicated as text may not write after INFO
     end
     local info = redis.pcall('INFO', 'memory')
-    return type(info) == 'string' and not string.find(info, '\nmaxmemory:0') and string.match(info, '\nmaxmemory_policy:(allkeys%S*)')
+    local policy = type(info) == 'string' and not string.find(info, '\nmaxmemory:0') and string.match(info, '\nmaxmemory_policy:(%S+)')
+    -- Trust only known names: Dragonfly's cache mode evicts any key under the name 'eviction'.
+    return policy and policy ~= 'noeviction' and not string.find(policy, '^volatile%-') and policy
   end
   local function refuse(text, verdict)
     return redis.error_reply(text .. ' (quorumlock guard: token ' .. ARGV[1] .. ' is ' .. verdict .. ')')
@@ -42,7 +44,8 @@ do
     return refuse('NOFENCE KEYS[1] does not contain a valid fencing token', 'unchecked')
   elseif policy then
     return refuse('NOFENCE KEYS[1] is missing, and may have been evicted (maxmemory-policy ' .. policy ..
-      '): set maxmemory-policy to noeviction or a volatile policy', 'unchecked')
+      '): keep the resource on a separate small server that does not evict, or set maxmemory-policy to a volatile ' ..
+      'policy or noeviction; a full server then rejects writes, unless it can evict keys that have a TTL', 'unchecked')
   elseif comes < last then
     return refuse('STALEFENCE ' .. string.format('%.0f', last), 'stale')
   end

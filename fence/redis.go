@@ -45,9 +45,11 @@ func hasVerdict(err error, t Token, verdict string) bool {
 // persists every write.
 //
 // The server must not evict the key, so maxmemory-policy must be noeviction or a
-// volatile policy. Under an allkeys policy with a memory limit, a missing key is an
-// error, even on a resource's first use. That check is skipped if scripts cannot
-// run INFO.
+// volatile policy. A full server then rejects writes unless it can evict keys that
+// have a TTL, so prefer a separate small server to changing a cache's policy.
+// Under any other policy with a memory limit, a missing key is an error, even on
+// a resource's first use. That check is skipped if scripts cannot run INFO, or if
+// INFO names no policy.
 type Redis func(ctx context.Context, script string, keys []string, args ...any) (any, error)
 
 // Claim records fencing token t at key, so that all lower tokens are rejected

@@ -91,7 +91,16 @@ func do(t *testing.T, client *redis.Client, command ...any) {
 // isEvictionError reports whether err refuses a write to stockFence because that key may have been evicted.
 func isEvictionError(err error) bool {
 	return redis.HasErrorPrefix(err, "NOFENCE") && !errors.Is(err, fence.ErrStale) &&
-		strings.Contains(err.Error(), stockFence) && strings.Contains(err.Error(), "set maxmemory-policy to noeviction")
+		strings.Contains(err.Error(), stockFence) && strings.Contains(err.Error(), "separate small server")
+}
+
+// withPolicyLine returns a guard whose scripts find line in INFO, in place of the server's policy.
+func withPolicyLine(guard fence.Redis, line string) fence.Redis {
+	prelude := fmt.Sprintf(`local function info(...) return (redis.pcall(...):gsub('maxmemory_policy:%%S+', %q)) end
+		local redis = setmetatable({pcall = info}, {__index = redis}) `, line)
+	return func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+		return guard(ctx, prelude+script, keys, args...)
+	}
 }
 
 func TestRedisRejectsStaleTokenAfterEviction(t *testing.T) {
@@ -105,9 +114,12 @@ func TestRedisRejectsStaleTokenAfterEviction(t *testing.T) {
 	})
 	do(t, client, "config", "set", "maxmemory", "100mb")
 
-	_, err := guard.Run(t.Context(), stockFence, 41, set, []string{stock}, "late")
-	if !isEvictionError(err) || !strings.Contains(err.Error(), "allkeys-lru") {
-		t.Errorf("token 41 after 42: got %v, want an error that names the key, the policy and the fix", err)
+	dragonfly := withPolicyLine(guard, "maxmemory_policy:eviction") // in its cache mode
+	for policy, guard := range map[string]fence.Redis{"allkeys-lru": guard, "eviction": dragonfly} {
+		_, err := guard.Run(t.Context(), stockFence, 41, set, []string{stock}, "late")
+		if !isEvictionError(err) || !strings.Contains(err.Error(), "(maxmemory-policy "+policy+")") {
+			t.Errorf("%s: token 41 after 42: got %v, want an error that names the key, the policy and the fix", policy, err)
+		}
 	}
 	holds(t, client, stock, "")
 	holds(t, client, stockFence, "")
@@ -162,6 +174,12 @@ func TestRedisWorksWithoutInfo(t *testing.T) {
 		canAsk := redisproc.MajorVersion(t) >= 7
 		if err != nil || canAsk && len(denials) > 0 {
 			t.Errorf("ACL LOG = %v, %v; want no denial", denials, err)
+		}
+	})
+	t.Run("no policy", func(t *testing.T) {
+		_, guard := guarded(t, "--maxmemory", "100mb")
+		if err := withPolicyLine(guard, "").Claim(t.Context(), stockFence, 42); err != nil {
+			t.Error(err)
 		}
 	})
 	t.Run("removed", func(t *testing.T) {
