@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/quorum"
 )
 
 // mustBeReady waits until l has a quorum.
@@ -57,6 +58,13 @@ func TestReadyGivesEachNodesReason(t *testing.T) {
 		for _, want := range []string{"redlock: ready: ", "(2 of 5 nodes)", "n1: still connecting", "n2: not connected: refused", "n3: quarantined"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want it to contain %q", err, want)
+			}
+		}
+		failure, _ := errors.AsType[*AttemptError](err)
+		for i, v := range failure.Votes {
+			usable := i >= 3
+			if v.Vote != quorum.Unsent || (v.Err == nil) != usable || strings.Contains(err.Error(), v.Node) == usable {
+				t.Errorf("got the vote %q in %q, want it unsent, and explained only if the node is unusable", v, err)
 			}
 		}
 	})
