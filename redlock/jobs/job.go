@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -103,6 +104,28 @@ func checkLease(lease *redlock.Lease) error {
 		return context.Cause(held)
 	}
 	return nil
+}
+
+// maxStartWrites limits the attempts to record a start. A write can collide with another
+// host's repair, with Status, or with the expiry of the old record.
+const maxStartWrites = 3
+
+// recordStart replaces reading with the record of a start under lease. after is as in
+// [jobrecord.Record]. The job may run if and only if the result is nil.
+func (j *job) recordStart(ctx context.Context, lease *redlock.Lease, reading lockaccess.Reading, after string) (err error) {
+	// No other run can start while the lease lasts, so later readings need no check.
+	for n := 1; err == nil && checkLease(lease) == nil; n++ {
+		id := rand.Text()
+		err = reading.Replace(ctx, jobrecord.Record{ID: id, After: after, Hold: j.hold})
+		if err == nil && checkLease(lease) == nil {
+			return nil
+		}
+		j.call.Abandon(id) // other hosts may skip the tick because of it, so a retry must not
+		if err != nil && n < maxStartWrites {
+			reading, err = j.access.ReadRecord(ctx, j.key, keyname.JobStart)
+		}
+	}
+	return cmp.Or(err, checkLease(lease))
 }
 
 // recordSuccess writes the record of a success whose run started at began, unless the lock turns
