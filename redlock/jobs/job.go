@@ -146,7 +146,7 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, began clo
 				return false
 			}
 			mayBeRecorded = true // even a failed write can reach a node
-			success := j.newRecord()
+			success := jobrecord.Record{ID: rand.Text(), Hold: j.hold}
 			success.Took = j.access.Now().Lower(began)
 			err = reading.Replace(ctx, success)
 		}
@@ -164,18 +164,6 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, began clo
 	}
 	// A lease that has merely expired since the run is no reason to repeat it.
 	return checkLease(lease) != nil && !j.access.WasFreed(ctx, lease)
-}
-
-// newRecord returns a record of a start or success, with a random ID and j's hold.
-func (j *job) newRecord() jobrecord.Record { return jobrecord.Record{ID: rand.Text(), Hold: j.hold} }
-
-// writeRecord records a start or success now, in the key j.key+suffix. It replaces any older record.
-func (j *job) writeRecord(ctx context.Context, suffix string) error {
-	reading, err := j.access.ReadRecord(ctx, j.key, suffix)
-	if err != nil {
-		return err
-	}
-	return reading.Replace(ctx, j.newRecord())
 }
 
 // skipError returns ErrSkipped, with reason and ErrHeld, for a job that is left to another call.

@@ -124,28 +124,24 @@ func TestStatusTellsFailureFromMissingRecord(t *testing.T) {
 	})
 }
 
-// Status prolongs the earlier success between the run's read and its write.
-func TestStatusDoesNotCostRunItsSuccess(t *testing.T) {
+// Status prolongs the earlier start or success between the run's read and its write.
+func TestStatusDoesNotCostRunItsRecords(t *testing.T) {
 	forBoth(t, func(t *testing.T, call caller, _ string) {
-		c := newCluster(1)
-		runner, watcher := c.host(t, redlock.Config{}), c.host(t, redlock.Config{})
-		for _, delay := range []time.Duration{5, 15, 25, 35, 45} {
-			c[0].Delete(successKey)
-			c[0].Put(successKey, "quorumlock:job1 1 ID  100 7200000 0 ", time.Hour)
-			runner.ways[0].Set(10*time.Millisecond, false)
-			var watch sync.WaitGroup
-			err := call(t.Context(), runner.Locker, "job", time.Second, func(context.Context, *redlock.Lease) error {
-				watch.Go(func() {
-					time.Sleep(delay * time.Millisecond)
-					jobs.Status(t.Context(), watcher.Locker, "job")
-				})
-				return nil
-			})
-			watch.Wait()
-			if _, success, _ := jobs.Status(t.Context(), watcher.Locker, "job"); err != nil || time.Since(success) > time.Minute {
-				t.Errorf("Status after %v: the run returned %v, and the last success is %v old", delay*time.Millisecond, err, time.Since(success))
+		for delay := 5 * time.Millisecond; delay < 250*time.Millisecond; delay += 10 * time.Millisecond {
+			c := newCluster(3)
+			runner, watcher := c.host(t, redlock.Config{}), c.host(t, redlock.Config{})
+			for i, n := range c {
+				n.Put(startKey, "quorumlock:job1 1 ID  100 7200000 0 ", time.Hour)
+				n.Put(successKey, "quorumlock:job1 1 ID  100 7200000 0 ", time.Hour)
+				runner.ways[i].Set(10*time.Millisecond, false)
 			}
-			time.Sleep(time.Minute)
+			time.AfterFunc(delay, func() { jobs.Status(t.Context(), watcher.Locker, "job") })
+			err := call(t.Context(), runner.WithMaxWait(0), "job", time.Second, succeed)
+			time.Sleep(time.Second)
+			start, success, _ := jobs.Status(t.Context(), watcher.Locker, "job")
+			if err != nil || time.Since(start) > time.Minute || time.Since(success) > time.Minute {
+				t.Errorf("Status after %v: the run returned %v, and the last start and success were at %v and %v", delay, err, start, success)
+			}
 		}
 	})
 }
