@@ -65,10 +65,11 @@ func (l *lockList) addJobs(records map[string]jobrecord.Copies) {
 		keys[keyname.RecordOwner(name)] = true
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
-		l.Jobs = append(l.Jobs, foundJob{
-			Key: key, QuotedKey: quoteKey(key),
-			Start:   newFoundRecord(records[key+keyname.JobStart], elapsed),
-			Success: newFoundRecord(records[key+keyname.JobSuccess], elapsed),
-		})
+		starts, successes := records[key+keyname.JobStart], records[key+keyname.JobSuccess]
+		start := newFoundRecord(starts, elapsed)
+		if start != nil {
+			start.AgeMS = cli.Millis(successes.Latest().AgeOfStart(starts.Latest().Age) + elapsed)
+		}
+		l.Jobs = append(l.Jobs, foundJob{Key: key, QuotedKey: quoteKey(key), Start: start, Success: newFoundRecord(successes, elapsed)})
 	}
 }

@@ -67,6 +67,22 @@ func (r Record) IsWithin(d time.Duration) bool { return r.Exists() && r.Age < d 
 // leaving a period without a run.
 func (r Record) IsRecentFor(period time.Duration) bool { return r.IsWithin(period/10*9 - r.Took) }
 
+// maxAgeLoss is the most by which rewrites are assumed to have reduced a record's age.
+const maxAgeLoss = 10 * time.Second
+
+// AgeOfStart returns the age of a job's last start, given its last success r, which may be zero, and
+// the age that the start's record shows at the same moment.
+//
+// Each rewrite makes a record look younger by its round trip, so a short run can seem to start after
+// its success. No other run starts within half a hold, so a start that is so close to r's is r's.
+func (r Record) AgeOfStart(recorded time.Duration) time.Duration {
+	derived := r.Age + r.Took
+	if derived-recorded < min(r.Hold/2, maxAgeLoss) {
+		return max(recorded, derived)
+	}
+	return recorded
+}
+
 const header = "quorumlock:job1"
 
 // Format returns the value of a key that stores r with the given TTL.

@@ -24,16 +24,23 @@ func Status(ctx context.Context, locker *redlock.Locker, key string) (start, suc
 		return time.Time{}, time.Time{}, err
 	}
 	var times [2]time.Time
+	var last jobrecord.Record
 	for i, suffix := range []string{keyname.JobStart, keyname.JobSuccess} {
 		reading, err := access.ReadRecord(ctx, key, suffix)
 		if err != nil {
 			return time.Time{}, time.Time{}, err
 		}
 		copies, at := reading.Copies()
-		if last := copies.Latest(); last.Exists() {
+		last = copies.Latest()
+		if last.Exists() {
 			times[i] = at.Wall().Add(-last.Age)
 		}
 		reading.Keep(ctx, jobrecord.MaxHold)
 	}
-	return times[0], times[1], nil
+	start, success = times[0], times[1]
+	if !start.IsZero() && !success.IsZero() {
+		readAt := success.Add(last.Age)
+		start = readAt.Add(-last.AgeOfStart(readAt.Sub(start)))
+	}
+	return start, success, nil
 }

@@ -145,3 +145,20 @@ func TestStatusDoesNotCostRunItsRecords(t *testing.T) {
 		}
 	})
 }
+
+// A record looks younger by the round trip of each rewrite, and here only the start's is slow.
+func TestStatusDoesNotTakeProlongedStartForLaterRun(t *testing.T) {
+	forBoth(t, func(t *testing.T, call caller, _ string) {
+		c := newCluster(3)
+		watcher := c.host(t, redlock.Config{}, custom(func(_ string, send func()) error {
+			time.Sleep(30 * time.Millisecond)
+			send()
+			return nil
+		}))
+		started := time.Now()
+		wantResult(t, call(t.Context(), c.host(t, redlock.Config{}).Locker, "job", time.Minute, sleepFor(15*time.Millisecond)), "ran")
+		for range 2 {
+			wantStatus(t, watcher, started, started.Add(15*time.Millisecond))
+		}
+	})
+}
