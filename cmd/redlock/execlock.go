@@ -19,8 +19,8 @@ import (
 // A lockedFunc is the work to do under the lock. It receives the lease, which is held for the call.
 type lockedFunc = func(context.Context, *redlock.Lease) error
 
-// runLocked calls fn under the lock, after waiting for up to s.wait. Only the wait
-// depends on ctx, so fn must ignore its own context.
+// runLocked calls fn under the lock, after waiting for up to s.wait and one short quarantine.
+// Only the wait depends on ctx, so fn must ignore its own context.
 //
 // It is the outermost of the nested retries that docs/design.md lists.
 func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
@@ -29,14 +29,31 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	access := lockaccess.To(locker)
 	begun := access.Now()
 	access.Retries().JoinAll(begun)
-	left := func() time.Duration { return s.wait - access.Now().Steady(begun) }
+	var added atomic.Int64 // a time.Duration: the quarantine, which does not count toward -wait
+	left := func() time.Duration { return s.wait + time.Duration(added.Load()) - access.Now().Steady(begun) }
 	unlessLate, stop := s.refuseIfLate(left, fn)
-	defer stop()
-
-	err := s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
-	if s.waitUnset && s.mayRetry(err) && s.awaitQuarantine(ctx, locker, stderr, err) {
-		return s.runInMode(ctx, locker.WithMaxWait(0), fn)
+	defer func() { stop() }()
+	mayAwait := s.wait != unlimitedWait && (s.wait > 0 || s.waitUnset)
+	try := func(limit time.Duration) error {
+		err := s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
+		if !mayAwait || !s.mayRetry(err) || !isQuarantine(err) || s.isLate(left()) {
+			return err
+		}
+		mayAwait = false
+		spent := access.Now().Steady(begun)
+		d, soon := s.awaitQuarantine(ctx, locker, stderr, left(), err)
+		if soon { // add no more than the quarantine can explain, so that a pause still counts
+			added.Store(int64(min(access.Now().Steady(begun), min(spent+d, maxQuarantineWait)+time.Second)))
+		}
+		if !soon || s.isLate(left()) {
+			return err
+		}
+		stop()
+		unlessLate, stop = s.refuseIfLate(left, fn)
+		return s.runInMode(ctx, locker.WithMaxWait(0), unlessLate)
 	}
+
+	err := try(0)
 	if !s.mayRetry(err) || ctx.Err() != nil || left() <= 0 {
 		return err
 	}
@@ -48,7 +65,7 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
 	for n := 0; !s.isLate(left()) && ctx.Err() == nil; n++ {
 		limit := left() // the last try has none: the lock may have become free during the last sleep
-		err = s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
+		err = try(limit)
 		if limit <= 0 || !s.mayRetry(err) {
 			break
 		}
@@ -65,12 +82,12 @@ const maxLateness = time.Second
 func (s execSettings) isLate(left time.Duration) bool { return s.wait > 0 && left < -maxLateness }
 
 // refuseIfLate returns a function that calls fn, or returns errLate if a pause of this process has made
-// it late. left returns the time that is left of -wait, which must just have begun. The caller must call stop.
+// it late. left returns the time that is left of -wait. The caller must call stop.
 func (s execSettings) refuseIfLate(left func() time.Duration, fn lockedFunc) (unlessLate lockedFunc, stop func() bool) {
 	// Refuse a late lock only after a pause, which delays this timer too. A slow node can make every
 	// call late, and the job would then never run.
 	var wasAwake atomic.Bool
-	timer := time.AfterFunc(s.wait+maxLateness/2, func() { wasAwake.Store(!s.isLate(left())) })
+	timer := time.AfterFunc(left()+maxLateness/2, func() { wasAwake.Store(!s.isLate(left())) })
 	return func(ctx context.Context, lease *redlock.Lease) error {
 		if s.isLate(left()) && !wasAwake.Load() {
 			return errLate
@@ -79,28 +96,30 @@ func (s execSettings) refuseIfLate(left func() time.Duration, fn lockedFunc) (un
 	}, timer.Stop
 }
 
-// maxQuarantineWait limits how long exec waits for a quarantine without -wait. It is cron's shortest period.
+// maxQuarantineWait limits how long exec waits for a quarantine beyond -wait. It is cron's shortest period.
 const maxQuarantineWait = time.Minute
 
-// awaitQuarantine waits until a majority votes, if err is due to a quarantine that ends soon, as on
-// first use or after a restart. It reports whether to try again.
+// awaitQuarantine waits until a majority votes, if the quarantine that caused err ends soon, as on
+// first use or after a restart. It returns the time that was left of it, and whether to try again.
 //
 // It does not wait for a node whose clock is ahead. Every process starts that quarantine anew, so hosts
 // would not wake together, and each tick would be late.
-func (s execSettings) awaitQuarantine(ctx context.Context, locker *redlock.Locker, stderr io.Writer, err error) bool {
-	failure, ok := errors.AsType[*redlock.AttemptError](err)
-	isQuarantined := func(v redlock.Vote) bool { return v.Quarantined > 0 }
-	if !ok || !errors.Is(err, redlock.ErrNoQuorum) || !slices.ContainsFunc(failure.Votes, isQuarantined) {
-		return false
-	}
+func (s execSettings) awaitQuarantine(ctx context.Context, locker *redlock.Locker, stderr io.Writer, left time.Duration, err error) (time.Duration, bool) {
 	d, soon := lockaccess.To(locker).QuorumIn(ctx, maxQuarantineWait)
 	if soon && d > 0 {
-		s.report(stderr, true, "waiting up to %v for a quarantine to end: %s", node.Rounded(d), message(err))
+		s.report(stderr, d > left || isTerminal(stderr), "waiting up to %v for a quarantine to end: %s", node.Rounded(d), message(err))
 		ready, cancel := context.WithTimeout(ctx, d+time.Second)
 		defer cancel()
 		locker.Ready(ready) // if a node has failed meanwhile, the attempt reports that
 	}
-	return soon && ctx.Err() == nil
+	return d, soon && ctx.Err() == nil
+}
+
+// isQuarantine reports whether err is a missing quorum that a quarantine has caused, at least in part.
+func isQuarantine(err error) bool {
+	failure, ok := errors.AsType[*redlock.AttemptError](err)
+	isQuarantined := func(v redlock.Vote) bool { return v.Quarantined > 0 }
+	return ok && errors.Is(err, redlock.ErrNoQuorum) && slices.ContainsFunc(failure.Votes, isQuarantined)
 }
 
 // runInMode calls fn under the kind of lock that the flags select. It waits as long as locker allows.

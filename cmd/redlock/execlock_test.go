@@ -235,8 +235,12 @@ func TestExecWaitsOnlyIfMajorityVotesSoon(t *testing.T) {
 		{"new dead late-new", "", 32 * time.Second},
 		{"new ahead late-new", "", 32 * time.Second},
 		{"new ahead ahead late-new late-voter", "", 32 * time.Second},
+		{"new new new", "-wait 1ms", 32 * time.Second},
+		{"voter new dead", "-wait 10s", 32 * time.Second},
 
 		{"new new new", "-wait 0", atOnce},
+		{"new new new", "-wait 1500ms -max-ttl 59s", atOnce},
+		{"new ahead ahead", "-wait 1s", atOnce},
 		{"new new new", "-max-ttl 59s", atOnce},
 		{"new dead dead", "", atOnce},
 		{"new hung hung", "", atOnce},
@@ -259,6 +263,49 @@ func TestExecWaitsOnlyIfMajorityVotesSoon(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestQuarantineDoesNotCountTowardWait(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		down, held, pause time.Duration // the node starts after down; the quarantine then takes 32s
+		status            int
+	}{
+		"holder leaves in time":   {0, 41 * s, 0, 0},
+		"holder stays":            {0, 44 * s, 0, exitHeld},
+		"node starts during wait": {3 * s, 43 * s, 0, 0},
+		"pause within wait":       {0, 0, 20 * s, 0},
+		"pause beyond wait":       {0, 0, 45 * s, exitNoQuorum},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			nodes, machine := nodesIn("new"), clock.NewSkewed(1)
+			machine.Step(time.Since(machine.Now().Wall()))
+			n := nodes[0].(*nodetest.Node)
+			if test.down > 0 {
+				n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("connection refused") })
+				time.AfterFunc(test.down, func() { n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil }) })
+			}
+			var holder sync.WaitGroup
+			defer holder.Wait()
+			holder.Go(func() {
+				time.Sleep(20 * s)
+				execOn(t.Context(), t, nodes, "-best-effort", func(context.Context, *redlock.Lease) error {
+					time.Sleep(test.held - 20*s)
+					return nil
+				})
+			})
+			mine, err := redlock.New(nodes, redlock.Config{Clock: machine})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer mine.Close(t.Context())
+			pause := pausingWriter(func() { time.Sleep(test.pause) })
+			err = execSettings{key: "k", wait: 10 * s}.runLocked(t.Context(), mine, pause, succeed)
+			if (err == nil) != (test.status == 0) || err != nil && exitStatus(err) != test.status {
+				t.Errorf("%s: got %v, want status %d", name, err, test.status)
+			}
+		})
 	}
 }
 
@@ -288,7 +335,7 @@ func TestExecTriesOnceIfMajorityFailsDuringQuarantine(t *testing.T) {
 
 func TestHostsThatAwaitQuarantineRunOnce(t *testing.T) {
 	// Without -at-least, the command must outlast the spread of the hosts' attempts.
-	for flags, runTime := range map[string]time.Duration{"": time.Second, "-at-least 5s": 0} {
+	for flags, runTime := range map[string]time.Duration{"": time.Second, "-at-least 5s": 0, "-at-least 5s -wait 10s": 0} {
 		for _, states := range []string{"new", "new new new", "voter new new", "new new dead", "voter new late-new"} {
 			bubble.Test(t, func(t *testing.T) {
 				nodes := nodesIn(states)
