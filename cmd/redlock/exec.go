@@ -31,7 +31,7 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	s.prefix.Warn(c)
-	if s.prefix.Text != "" && strings.HasPrefix(s.key, s.prefix.Text) { // not refused: a service may use this name
+	if s.prefix.Text != "" && strings.HasPrefix(s.key, s.prefix.Text) { // parseExec refuses the clear cases
 		s.report(c.Stderr, true, "warning: key %q already starts with the %v, so this locks %q; "+
 			`if you copied the key from "redlock locks", stop the job on all hosts, then leave out the prefix`, s.key, s.prefix, s.prefix.Text+s.key)
 	}

@@ -95,8 +95,13 @@ func parseExec(args []string) (s execSettings, err error) {
 	if parsed.TookFlag["prefix"] {
 		return s, errors.New("flag -prefix is followed by a flag instead of its value; " + prefixAdvice)
 	}
-	if fault := s.prefix.Fault(); fault != "" && !parsed.Attached["prefix"] {
+	switch fault := s.prefix.Fault(); {
+	case parsed.Attached["prefix"]: // other clients may use exactly this name
+	case fault != "":
 		return s, fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
+	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
+		return s, fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
+			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", s.key, s.prefix)
 	}
 	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
 	if cfg.TTL > cfg.MaxTTL { // raising -max-ttl can quarantine the nodes for that long

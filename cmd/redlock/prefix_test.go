@@ -72,12 +72,15 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 	h.check("redlock free -yes k", 0, "freed on 3 of 3")
 }
 
-func TestExecWarnsOfKeyThatRepeatsPrefix(t *testing.T) {
-	h := newHost(t, "lock:")
+func TestExecRefusesKeyThatRepeatsPrefix(t *testing.T) {
+	h := newHost(t, "lock:", "prod")
 	h.env = append(h.env, cli.PrefixEnv+"=lock:")
-	const warning = `redlock: warning: key "lock:report" already starts with the prefix "lock:" from REDLOCK_PREFIX, so this locks "lock:lock:report"; ` +
+	h.check("redlock exec -E 0 lock:report -- true", cli.ExitUsage, "the job's records stay under the old key")
+	h.check("redlock exec -prefix lock: lock:report -- true", cli.ExitUsage, "to keep the key, write -prefix=TEXT")
+	h.check("redlock exec -prefix prod products -- true", 0, `warning: key "products"`)
+	const warning = `redlock: warning: key "lock:report" already starts with the prefix "lock:" from -prefix, so this locks "lock:lock:report"; ` +
 		`if you copied the key from "redlock locks", stop the job on all hosts, then leave out the prefix`
-	h.check("redlock exec report -- redlock exec -E 0 lock:report -- printenv REDLOCK_KEY >out", 0, warning)
+	h.check("redlock exec report -- redlock exec -prefix=lock: lock:report -- printenv REDLOCK_KEY >out", 0, warning)
 	if got := h.read("out"); got != "lock:report\n" {
 		t.Errorf("got the output %q, want only the unchanged key", got)
 	}
