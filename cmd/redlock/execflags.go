@@ -99,6 +99,9 @@ func parseExec(args []string) (s execSettings, err error) {
 	case parsed.Attached["prefix"]: // other clients may use exactly this name
 	case fault != "":
 		return s, fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
+	case cli.HasDamagedEnds(s.key):
+		return s, fmt.Errorf("key %+q starts or ends with white space or a byte order mark, or includes its quotation marks; "+
+			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", s.key)
 	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
 		return s, fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
 			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", s.key, s.prefix)

@@ -31,6 +31,7 @@ func TestExecRefusesDamagedPrefix(t *testing.T) {
 		"lock:\r":     "ends with a carriage return, as from a file with CRLF line endings",
 		`"lock:"`:     "includes its quotation marks, as from docker run --env-file",
 		"'lock:'":     "includes its quotation marks, as from docker run --env-file",
+		"lock: # all": "includes a comment, as from docker run --env-file",
 		"lock: ":      "starts or ends with white space",
 		"app\r:lock:": "contains a control or invisible character",
 		"\ufefflock:": "contains a control or invisible character",

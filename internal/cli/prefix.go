@@ -83,8 +83,15 @@ func (p Prefix) Fault() string {
 		return "contains a control or invisible character"
 	case quoted.MatchString(p.Text):
 		return "includes its quotation marks, as from docker run --env-file"
+	case strings.Contains(p.Text, " #"):
+		return "includes a comment, as from docker run --env-file"
 	}
 	return ""
+}
+
+// HasDamagedEnds reports whether key is in quotation marks, or has white space or a byte order mark at either end.
+func HasDamagedEnds(key string) bool {
+	return strings.Trim(strings.TrimSpace(key), "\ufeff") != key || quoted.MatchString(key)
 }
 
 // quoted matches text in quotation marks, and any comment that follows it in a file of variables.
