@@ -50,3 +50,8 @@ func TestSpawnWithoutServerNamesBothWaysForward(t *testing.T) {
 	}
 	bench.Check(t, cli.ExitOK, "verdict: clean", "-nodes", "embedded:5", "-n", "4", "-c", "1")
 }
+
+func TestServerVariableIsQuotedUpToLineEnd(t *testing.T) {
+	t.Setenv("REDIS_SERVER", "redis-server\rPASSWORD=hunter2\r")
+	bench.Check(t, 1, `REDIS_SERVER: "redis-server\r..." has`, "-nodes", "spawn:1")
+}

@@ -93,7 +93,7 @@ func TestExecRefusesDamagedKey(t *testing.T) {
 	h := newHost(t)
 	h.write("env", "JOB=backup\r\n")
 	h.check(". ./env; redlock exec $JOB -- true", cli.ExitUsage, `key "backup\r" contains a carriage return`)
-	h.check(". ./env; redlock exec -E 0 $JOB:daily -- true", cli.ExitUsage, `key "backup\r:daily" contains a carriage return`)
+	h.check(". ./env; redlock exec -E 0 $JOB:daily -- true", cli.ExitUsage, `key "backup\r..." contains a carriage return`)
 	for _, key := range []string{"k ", "\tk", "k\n", "k\u00a0", "\ufeffk", "k\ufeff", `"k"`, "'k'", "“k”", `"k" # nightly`} {
 		h.env = append(h.env, "JOB="+key)
 		h.check(`redlock exec -E 0 "$JOB" -- true`, cli.ExitUsage, "stop all its clients, then correct it; to keep it, write -prefix=TEXT")

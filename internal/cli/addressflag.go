@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"slices"
@@ -24,13 +25,18 @@ func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 	return &lists
 }
 
-// ParseRedacted calls fs.Parse and truncates its error at the first URL, which may
-// contain a password. The caller must discard the output of fs.
+// ParseRedacted calls fs.Parse and truncates its error at the first URL, and each value in it
+// as [Excerpt] does, to hide passwords. The caller must discard the output of fs.
 func ParseRedacted(fs *flag.FlagSet, args []string) error {
 	err := fs.Parse(args)
 	if err == nil {
 		return nil
 	}
+	excerpts := make([]string, len(args))
+	for i, arg := range args {
+		excerpts[i] = Excerpt(arg)
+	}
+	err = cmp.Or(fs.Parse(excerpts), errors.New("a flag's value has a control character")) // fails again, but can quote no more
 	if before, _, found := strings.Cut(err.Error(), "://"); found {
 		return errors.New(before + "://... (misplaced URL)")
 	}

@@ -51,7 +51,7 @@ func TestPrefixWarnsOfUnintendedCharacters(t *testing.T) {
 		{"lo\u200bck:", true}:   `"lo\u200bck:" from REDLOCK_PREFIX contains`,
 		{"lock\u3164:", true}:   `"lock\u3164:" from REDLOCK_PREFIX contains`,
 		{"lock:\ufe0f", true}:   `"lock:\ufe0f" from REDLOCK_PREFIX contains`,
-		{"a\x1b[2J:", true}:     `"a\x1b[2J:" from REDLOCK_PREFIX contains`,
+		{"a\x1b[2J:", true}:     `"a\x1b..." from REDLOCK_PREFIX contains`,
 		{"\xff\xfelock:", true}: `"\xff\xfelock:" from REDLOCK_PREFIX is not valid UTF-8`,
 	} {
 		var stdout, stderr strings.Builder

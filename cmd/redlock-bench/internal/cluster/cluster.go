@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -80,6 +81,9 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 			c.URLs, c.stop = append(c.URLs, "redis://"+e.Addr().String()), append(c.stop, e.Close)
 		}
 	case cli.KindSpawn:
+		if named := os.Getenv("REDIS_SERVER"); cli.Excerpt(named) != named { // Find would quote all of it
+			return c, fmt.Errorf("REDIS_SERVER: %q has a control character", cli.Excerpt(named))
+		}
 		if _, err := redisproc.Find(); err != nil {
 			return c, fmt.Errorf("%w: %s", err, serverAdvice)
 		}

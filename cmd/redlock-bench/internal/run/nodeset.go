@@ -39,7 +39,7 @@ func isCompose(text string) bool {
 // parseCompose parses compose[:PROJECT]. Its errors omit text, which may contain a password.
 func parseCompose(text string) (cli.NodeSet, error) {
 	_, project, named := strings.Cut(strings.TrimSpace(text), ":")
-	if named && project == "" {
+	if named && (project == "" || cli.Excerpt(project) != project) {
 		return cli.NodeSet{}, errors.New("want compose or compose:PROJECT")
 	}
 	if strings.ContainsAny(project, ":@") {
