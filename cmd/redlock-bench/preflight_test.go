@@ -180,7 +180,7 @@ func TestClusterMemberGetsURLToUse(t *testing.T) {
 	url := "redis+cluster://:PASSWORD@" + g.Addrs()[0] + "?shards=3"
 	for _, line := range []string{shortRun, shortRun + " -best-effort", shortCompare} {
 		for range 10 { // a third of the random prefixes are in the member's own slots
-			bench.Check(t, cli.ExitFailure, url, onNodes(line, members[0])...)
+			bench.Check(t, cli.ExitFailure, "REDLOCK_NODES='"+url, onNodes(line, members[0])...)
 		}
 		if text := bench.Check(t, cli.ExitFailure, url, onNodes(line, members...)...); strings.Count(text, "+cluster://") != 1 {
 			t.Errorf("want one URL for all members: %s", text)

@@ -65,6 +65,7 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"-E 256 k -- ls":                   "from 0 to 255",
 		"k -exclusive -- ls":               "not defined: -exclusive",
 		"-nodes http://:hunter2@h k -- ls": "flag -nodes: ",
+		"-nodes u:hunter2@h:1 k -- ls":     "put URLs with a password in REDLOCK_NODES",
 		"-nodes redis+cluster://h k -- ls": "requires a hash tag",
 
 		"-nodes redis+cluster://h -best-effort k -- ls": "requires a hash tag",

@@ -103,6 +103,9 @@ func parseRemoteSet(values []string) (NodeSet, error) {
 		lists[i] = list
 	}
 	urls, err := redisaddr.URLs(lists...)
+	if err != nil && strings.Contains(err.Error(), "password") && lists[0] != os.Getenv(NodesEnv) {
+		err = fmt.Errorf("%w; the process list shows flags, so put URLs with a password in %s, and write -nodes env", err, NodesEnv)
+	}
 	return NodeSet{Kind: KindRemote, Count: len(ListNodes(urls)), URLs: urls}, err
 }
 

@@ -21,7 +21,7 @@ func (n node) isOneOfSeveralShards() bool {
 // suggestClusterURL returns an error that gives the flags for measuring member's Cluster.
 func (p Plan) suggestClusterURL(member node) error {
 	const cause = "is a member of a Cluster, and serves only some of its keys"
-	nodes := "-nodes '" + clusterURL(member.URL) + "'"
+	nodes := "-nodes env, with REDLOCK_NODES='" + clusterURL(member.URL) + "'" // flags are no place for a password
 	if p.Comparison {
 		return fmt.Errorf("%s; compare does not support a Cluster, so use:\n  run %s", cause, nodes)
 	}
