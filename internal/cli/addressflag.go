@@ -13,12 +13,8 @@ import (
 // rejected value, including any password.
 func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
-	seen := map[string]bool{}
 	fs.Func(name, "", func(list string) error {
-		if seen[list] {
-			lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
-		}
-		seen[list] = true
+		lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
 		lists = append(lists, list)
 		return nil
 	})

@@ -13,7 +13,7 @@ func TestParseFlagsExplainsDetachedBoolean(t *testing.T) {
 		"-strict a:1":           "unexpected argument",
 		"true":                  "unexpected argument",
 	} {
-		if err := ParseModeOnly(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
+		if err := ParseVersion(strings.Fields(args), Console{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", args, err, want)
 		}
 	}
