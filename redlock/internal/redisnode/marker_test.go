@@ -180,7 +180,7 @@ func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			socket := newScriptedSocket(t, tc.replies)
 			c := newRedisConn(socket, time.Minute)
-			c.opened, c.allowsUnidentified = c.opened.Add(-policyInterval), strings.HasSuffix(name, "allowed")
+			c.opened, c.anonymous = c.opened.Add(-policyInterval), strings.HasSuffix(name, "allowed")
 			if strings.HasSuffix(name, "login") {
 				provider := providerOf(&redis.Options{CredentialsProvider: func() (string, string) { return "new", "secret" }})
 				c.login = loginRenewal{provider: provider, wait: time.Minute, timeout: time.Minute, pending: make(chan struct{}, 1)}
