@@ -17,7 +17,7 @@ import (
 
 // remedies maps prefixes of error replies to suggested fixes. The first match wins.
 var remedies = []struct{ prefix, remedy string }{
-	{"NOAUTH", "configure the node's password, as in redis://user:password@host:port or Options.Password"},
+	{"NOAUTH", "configure the node's password, as in redis://user:password@host:port or Options.Password; the commands read such URLs from REDLOCK_NODES"},
 	{"WRONGPASS", "correct the client's username or password; ACL LIST shows the node's users"},
 	{"ERR invalid password", "correct the client's password"},
 	{"ERR AUTH <password> called without any password", "remove the client's password, or set one on the node with CONFIG SET requirepass"},
