@@ -246,10 +246,9 @@ func DrawCallers(seed uint64) Plan {
 	p.Callers, p.Zones = true, d.chance(0.7)
 	p.Clients, p.Workers = pick(&d, 2, 3, 3, 3, 4, 5, maxClients), pick(&d, 1, 1, 2)
 	p.Think, p.Long, p.Length = p.beat()/2, 0, time.Duration(p.Acts+1)*p.beat()
-	// Keep round trips short: resolving a split vote takes several, and all of
-	// them must fit within NodeTimeout.
+	// A free key is promised a winner only if NodeTimeout covers 25 round trips.
 	p.Timeout, p.Near = 0, 100*time.Microsecond
-	p.Far = min(p.Far, p.usualTimeout(p.TTL)/25)
+	p.Far = min(p.Far, p.usualTimeout(p.TTL)/25-2*maxCalmDelay)
 	p.Faults = drawFaults(&p)
 	return p
 }
