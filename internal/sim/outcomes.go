@@ -83,6 +83,8 @@ func (w *world) checkLoneTakeOver(producer, consumer *worker, bare bool) {
 // sameSets is true, some callers of TryAcquireAll omit the first key.
 func (w *world) checkWinner(workers []*worker, keys []string, sameSets bool, try, wait method) {
 	var winners, losers, finished atomic.Int32
+	var outOfTime atomic.Bool // a caller stops retrying a split vote only in the second half of NodeTimeout
+	halfway := w.clockNow() + w.plan.usualTimeout(w.plan.TTL)/2
 	await := func(c *worker, others *atomic.Int32) {
 		for int(winners.Load()+others.Load()) < len(workers) {
 			c.sleep(w.plan.nodeTimeout(w.plan.TTL) / 4)
@@ -102,6 +104,9 @@ func (w *world) checkWinner(workers []*worker, keys []string, sameSets bool, try
 		if redlock.Ran(err) {
 			return
 		}
+		if w.clockNow() > halfway {
+			outOfTime.Store(true)
+		}
 		defer finished.Add(1)
 		c.sleepUntil(0)
 		losers.Add(1)
@@ -115,7 +120,7 @@ func (w *world) checkWinner(workers []*worker, keys []string, sameSets bool, try
 		c.checkTimeout(wait, keys[1:], redlock.ErrHeld)
 	})
 	if winners.Load() == 0 {
-		w.violates("no winner among %d simultaneous calls of %s", len(workers), try)
+		w.violates("no winner among %d simultaneous calls of %s (out of time: %t)", len(workers), try, outOfTime.Load())
 	}
 }
 
