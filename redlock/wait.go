@@ -82,6 +82,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	}
 	slowAttempts := 0
 	return r.run(try, func(failed result) error {
+		failed.blameKnownHolder(r.previous)
 		r.previous = failed.err
 		if errors.Is(failed.err, ErrTooManyReaders) {
 			waited := t.LastFailure != nil || r.failures > 0
