@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -36,13 +35,14 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 	mayAwait := s.wait != unlimitedWait && (s.wait > 0 || s.waitUnset)
 	try := func(limit time.Duration) error {
 		err := s.runInMode(ctx, locker.WithMaxWait(limit), unlessLate)
-		if !mayAwait || !s.mayRetry(err) || !isQuarantine(err) || s.isLate(left()) {
+		longest := longestQuarantine(err)
+		if !mayAwait || !s.mayRetry(err) || longest == 0 || s.isLate(left()) {
 			return err
 		}
-		mayAwait = false
 		spent := access.Now().Steady(begun)
 		d, soon := s.awaitQuarantine(ctx, locker, stderr, left(), err)
-		if soon { // add no more than the quarantine can explain, so that a pause still counts
+		mayAwait = !soon && longest <= maxQuarantineWait // the other nodes may have yet to start
+		if soon {                                        // add no more than the quarantine can explain, so that a pause still counts
 			added.Store(int64(min(access.Now().Steady(begun), min(spent+d, maxQuarantineWait)+time.Second)))
 		}
 		if !soon || s.isLate(left()) {
@@ -115,11 +115,14 @@ func (s execSettings) awaitQuarantine(ctx context.Context, locker *redlock.Locke
 	return d, soon && ctx.Err() == nil
 }
 
-// isQuarantine reports whether err is a missing quorum that a quarantine has caused, at least in part.
-func isQuarantine(err error) bool {
-	failure, ok := errors.AsType[*redlock.AttemptError](err)
-	isQuarantined := func(v redlock.Vote) bool { return v.Quarantined > 0 }
-	return ok && errors.Is(err, redlock.ErrNoQuorum) && slices.ContainsFunc(failure.Votes, isQuarantined)
+// longestQuarantine returns the longest remaining quarantine of a node if err is a missing quorum, or zero.
+func longestQuarantine(err error) (longest time.Duration) {
+	if failure, ok := errors.AsType[*redlock.AttemptError](err); ok && errors.Is(err, redlock.ErrNoQuorum) {
+		for _, v := range failure.Votes {
+			longest = max(longest, v.Quarantined)
+		}
+	}
+	return longest
 }
 
 // runInMode calls fn under the kind of lock that the flags select. It waits as long as locker allows.

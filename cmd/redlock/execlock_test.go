@@ -269,20 +269,20 @@ func TestExecWaitsOnlyIfMajorityVotesSoon(t *testing.T) {
 func TestQuarantineDoesNotCountTowardWait(t *testing.T) {
 	const s = time.Second
 	for name, test := range map[string]struct {
-		down, held, pause time.Duration // the node starts after down; the quarantine then takes 32s
+		down, held, pause time.Duration // two nodes start after down; the quarantine then takes 32s
 		status            int
 	}{
 		"holder leaves in time":   {0, 41 * s, 0, 0},
 		"holder stays":            {0, 44 * s, 0, exitHeld},
-		"node starts during wait": {3 * s, 43 * s, 0, 0},
+		"nodes start during wait": {3 * s, 43 * s, 0, 0},
 		"pause within wait":       {0, 0, 20 * s, 0},
 		"pause beyond wait":       {0, 0, 45 * s, exitNoQuorum},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			nodes, machine := nodesIn("new"), clock.NewSkewed(1)
+			nodes, machine := nodesIn("new new new"), clock.NewSkewed(1)
 			machine.Step(time.Since(machine.Now().Wall()))
-			n := nodes[0].(*nodetest.Node)
-			if test.down > 0 {
+			for i := 1; i < len(nodes) && test.down > 0; i++ {
+				n := nodes[i].(*nodetest.Node)
 				n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("connection refused") })
 				time.AfterFunc(test.down, func() { n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil }) })
 			}
