@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -87,7 +88,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	case s.key == "":
 		return s, errors.New("KEY is empty")
 	case strings.Contains(s.key, "\r"):
-		return s, fmt.Errorf("key %q contains a carriage return, as from a file with CRLF line endings; stop all its clients, then correct it", cli.Excerpt(s.key))
+		return s, fmt.Errorf("key %q contains a carriage return, as from a file with CRLF line endings; stop all its clients, then correct it", keyname.Excerpt(s.key))
 	}
 
 	s.prefix = cli.ParsedPrefix(fs)
@@ -101,10 +102,10 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
 	case cli.HasDamagedEnds(s.key):
 		return s, fmt.Errorf("key %+q starts or ends with white space or a byte order mark, or includes its quotation marks; "+
-			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", cli.Excerpt(s.key))
+			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", keyname.Excerpt(s.key))
 	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
 		return s, fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
-			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", cli.Excerpt(s.key), s.prefix)
+			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", keyname.Excerpt(s.key), s.prefix)
 	}
 	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
 	if cfg.TTL > cfg.MaxTTL { // raising -max-ttl can quarantine the nodes for that long

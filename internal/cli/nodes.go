@@ -87,7 +87,7 @@ func parseLocalSet(text string) (NodeSet, error) {
 	}
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 || n > MaxNodes {
-		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", Excerpt(text), kind, MaxNodes)
+		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", keyname.Excerpt(text), kind, MaxNodes)
 	}
 	return NodeSet{Kind: kind, Count: n}, nil
 }

@@ -45,7 +45,7 @@ func (p Prefix) Setting() string {
 
 // String describes p for a message, as in `prefix "lock:" from REDLOCK_PREFIX`.
 func (p Prefix) String() string {
-	return fmt.Sprintf("prefix %+q from %s", Excerpt(p.Text), p.Setting())
+	return fmt.Sprintf("prefix %+q from %s", keyname.Excerpt(p.Text), p.Setting())
 }
 
 // TaggedExample returns an example, for messages, of setting p's flag or variable to a hash tag.

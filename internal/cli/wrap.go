@@ -2,7 +2,6 @@ package cli
 
 import (
 	"io"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -27,12 +26,6 @@ func Printable(text string) string {
 		return r
 	}, text)
 }
-
-// Excerpt returns value up to its first control character, and "..." for any text after that. A variable
-// from a file with CR line endings holds the rest of that file, which may contain passwords.
-func Excerpt(value string) string { return afterControl.ReplaceAllString(value, "$1...") }
-
-var afterControl = regexp.MustCompile(`(?s)(\p{Cc})\s*\S.*`)
 
 // wrapWriter wraps long lines and replaces unprintable characters. Each write must
 // consist of whole lines.

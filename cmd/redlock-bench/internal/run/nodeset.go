@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // parseRunNodes parses the values of a run's -nodes flag, of which there must be at least one. Like
@@ -39,7 +40,7 @@ func isCompose(text string) bool {
 // parseCompose parses compose[:PROJECT]. Its errors omit text, which may contain a password.
 func parseCompose(text string) (cli.NodeSet, error) {
 	_, project, named := strings.Cut(strings.TrimSpace(text), ":")
-	if named && (project == "" || cli.Excerpt(project) != project) {
+	if named && (project == "" || keyname.Excerpt(project) != project) {
 		return cli.NodeSet{}, errors.New("want compose or compose:PROJECT")
 	}
 	if strings.ContainsAny(project, ":@") {
