@@ -73,6 +73,12 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 	h.check("redlock free -yes k", 0, "freed on 3 of 3")
 }
 
+func TestReportsQuoteOnlyFirstLineOfPrefix(t *testing.T) {
+	h := newHost(t)
+	h.env = append(h.env, cli.PrefixEnv+"=lock:\rPASSWORD=hunter2\r")
+	h.check("{ redlock doctor; redlock init; } 2>&1 | grep -c hunter2 | sed s/^/leaks=/", 0, "leaks=0")
+}
+
 func TestExecRefusesKeyThatRepeatsPrefix(t *testing.T) {
 	h := newHost(t, "lock:", "prod")
 	h.env = append(h.env, cli.PrefixEnv+"=lock:")
