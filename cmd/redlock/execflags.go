@@ -92,20 +92,11 @@ func parseExec(args []string) (s execSettings, err error) {
 	}
 
 	s.prefix = cli.ParsedPrefix(fs)
-	const prefixAdvice = "correcting the prefix renames the keys, so stop all clients first; to keep it, write -prefix=TEXT"
 	if parsed.TookFlag["prefix"] {
 		return s, errors.New("flag -prefix is followed by a flag instead of its value; " + prefixAdvice)
 	}
-	switch fault := s.prefix.Fault(); {
-	case parsed.Attached["prefix"]: // other clients may use exactly this name
-	case fault != "":
-		return s, fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
-	case cli.HasDamagedEnds(s.key):
-		return s, fmt.Errorf("key %+q starts or ends with white space or a byte order mark, or includes its quotation marks; "+
-			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", keyname.Excerpt(s.key))
-	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
-		return s, fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
-			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", keyname.Excerpt(s.key), s.prefix)
+	if err := s.checkName(); err != nil && !parsed.Attached["prefix"] { // other clients may use exactly this name
+		return s, err
 	}
 	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
 	if cfg.TTL > cfg.MaxTTL { // raising -max-ttl can quarantine the nodes for that long
@@ -161,4 +152,21 @@ func holderName() string {
 		return r
 	}, host)
 	return fmt.Sprintf("%.100s[%d]", host, os.Getpid())
+}
+
+const prefixAdvice = "correcting the prefix renames the keys, so stop all clients first; to keep it, write -prefix=TEXT"
+
+// checkName returns an error if the prefix or key of s probably names another lock than intended.
+func (s execSettings) checkName() error {
+	switch fault := s.prefix.Fault(); {
+	case fault != "":
+		return fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
+	case cli.HasDamagedEnds(s.key):
+		return fmt.Errorf("key %+q starts or ends with white space or a byte order mark, or includes its quotation marks; "+
+			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", keyname.Excerpt(s.key))
+	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
+		return fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
+			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", keyname.Excerpt(s.key), s.prefix)
+	}
+	return nil
 }
