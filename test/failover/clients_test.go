@@ -281,9 +281,9 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 	const unverified = "&skip_verify=true"
 	checkMistakes(ctx, t, cfg, map[string]mistake{
 		"URL with wrong password":     {fromURL(t, address("locker", "x")+unverified), []string{"WRONGPASS"}},
-		"URL without CLUSTER INFO":    {fromURL(t, address("no-info", secret)+unverified), []string{"CLUSTER INFO"}},
+		"URL without CLUSTER INFO":    {fromURL(t, address("no-info", secret)+unverified), []string{"+cluster|info"}},
 		"client with wrong password":  {asUser("locker", "x"), []string{"WRONGPASS"}},
-		"client without CLUSTER INFO": {asUser("no-info", secret), []string{"CLUSTER INFO"}},
+		"client without CLUSTER INFO": {asUser("no-info", secret), []string{"+cluster|info"}},
 	})
 
 	env, extra := trust(c.CAFile())
