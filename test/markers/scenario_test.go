@@ -76,6 +76,8 @@ type world struct {
 	victim  *server   // the server behind primary
 	primary *endpoint // how B reaches server 0
 	a, b    *client   // b is nil until it has started
+
+	reconnects bool // as in scenario
 }
 
 // An outcome is what B observed.
@@ -143,7 +145,7 @@ func (w *world) outliveQuarantine(s *server, ttl time.Duration) {
 
 // start starts the servers and waits until a new client would count their votes.
 func (s scenario) start(t *testing.T, v variant) *world {
-	w := &world{variant: v, t: t}
+	w := &world{variant: v, t: t, reconnects: s.reconnects}
 	w.servers = append(w.servers, startServer(t, redisproc.Options{SkewedClock: s.skewed, Args: s.args}))
 	w.servers = append(w.servers, startServers(t, slices.Max(slices.Concat(orThree(s.listA), orThree(s.listB)))+s.spares)...)
 	w.victim, w.primary = w.servers[0], newEndpoint(w.servers[0])
@@ -290,5 +292,9 @@ func evictLock(w *world) {
 	})
 	if w.victim.Info("stats", "evicted_keys") == "0" {
 		w.t.Fatal("the victim evicted nothing")
+	}
+	unnoticed := !w.running && !w.reconnects // otherwise a client may have ended the marker
+	if unnoticed && !w.bestEffort && !w.victim.Has(markerKey) {
+		w.t.Fatal("the victim evicted its marker too")
 	}
 }

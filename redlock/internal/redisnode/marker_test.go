@@ -186,7 +186,10 @@ func TestProbeReadsPolicyInPipelineOfBatch(t *testing.T) {
 				c.login = loginRenewal{provider: provider, wait: time.Minute, timeout: time.Minute, pending: make(chan struct{}, 1)}
 			}
 			got, err := c.SendAndProbe(t.Context(), acquireAndExtend(), "m")
-			if fmt.Sprint(err) != fmt.Sprint(tc.err) || err == nil && got != 9 {
+			if reply, ok := errors.AsType[rediserr.Error](err); ok {
+				err = reply // a noResendError hides it from errors.Is
+			}
+			if !errors.Is(err, tc.err) || err == nil && got != 9 {
 				t.Errorf("got %d, %v; want 9 or the error %v", got, err, tc.err)
 			}
 			if closed := c.closeReason() != nil; closed != (tc.err != nil) {
