@@ -15,8 +15,12 @@ import (
 // rejected value, including any password.
 func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
+	seen := map[string]bool{} // spares each new value a scan of the others
 	fs.Func(name, "", func(list string) error {
-		lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
+		if seen[list] {
+			lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
+		}
+		seen[list] = true
 		lists = append(lists, list)
 		return nil
 	})
