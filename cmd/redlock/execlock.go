@@ -42,7 +42,8 @@ func (s execSettings) runLocked(ctx context.Context, locker *redlock.Locker, std
 		spent := access.Now().Steady(begun)
 		d, soon := s.awaitQuarantine(ctx, locker, stderr, left(), err)
 		mayAwait = !soon && longest <= maxQuarantineWait // the other nodes may have yet to start
-		if soon {                                        // add no more than the quarantine can explain, so that a pause still counts
+		if soon {
+			// Add no more than the quarantine can explain, so that a pause still counts.
 			added.Store(int64(min(access.Now().Steady(begun), min(spent+d, maxQuarantineWait)+time.Second)))
 		}
 		if !soon || s.isLate(left()) {
