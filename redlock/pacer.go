@@ -88,6 +88,7 @@ func (l *Locker) readDelay(size int) time.Duration {
 type fairPacer struct {
 	locker  *Locker      // the waiting call's Locker, for its backoff, clock and nodes
 	waiter  *fair.Waiter // the process's entry in the fair queues
+	joined  bool         // the key was contended, so other processes may be waiting too
 	outages int          // failed attempts that were not due to contention; sets the backoff
 }
 
@@ -100,9 +101,16 @@ func (p *fairPacer) pause(ctx context.Context, failed result) error {
 	case voters == 0:
 		// Leave the fair queues: a waiter that cannot get a majority blocks everybody behind it.
 		p.stop()
+		delay := l.cfg.Backoff(p.outages)
+		if p.joined && isUnanswered(failed.err.Votes) {
+			// The nodes may be overloaded. Leaving and joining again costs them more than waiting in
+			// the queues, so quick retries by all waiters would keep them overloaded.
+			delay += min(time.Duration(p.outages)*l.nodeTimeout, fair.MaxPause/2)
+		}
 		p.outages++
-		return l.sleep(ctx, l.cfg.Backoff(p.outages-1))
+		return l.sleep(ctx, delay)
 	case p.waiter.Join():
+		p.joined = true
 		return l.interruption(ctx)
 	}
 	if d := l.readDelay(failed.valueSize); d > 0 {
