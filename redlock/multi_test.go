@@ -355,6 +355,21 @@ func TestAcquireAllTimeoutReportsOutage(t *testing.T) {
 	})
 }
 
+// While a node is down, a split vote is ErrNoQuorum. That must be forgotten once its key is acquired.
+func TestTryAcquireAllNamesKeyThatSplitLast(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := nearbyNodes(3)
+		l := connect(t, redlock.Config{}, mem...)
+		defer mem[2].Stop()()
+		mem[0].Put("a", "other", 2*nearby)
+		mem[0].Put("b", "other", time.Hour)
+		_, err := l.TryAcquireAll(t.Context(), []string{"a", "b"})
+		if failure, ok := errors.AsType[*redlock.AttemptError](err); !ok || failure.Key != "b" {
+			t.Errorf("got %v, want a failure for b", err)
+		}
+	})
+}
+
 // The panic must occur on the caller's goroutine, where it can be recovered.
 func TestLeasesReleasePropagatesHookPanic(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
