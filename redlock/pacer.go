@@ -17,7 +17,7 @@ type pacer interface {
 	pause(ctx context.Context, failed result) error
 	// plan adds to the next attempt's plan the node to query first, or the fair queue entry.
 	plan(attemptPlan) attemptPlan
-	// stop leaves the fair queues, if any, whether or not the key has been acquired.
+	// stop ends the wait, whether or not the key has been acquired.
 	stop()
 }
 
@@ -27,15 +27,16 @@ func stopPacer(p pacer) {
 	}
 }
 
-// newPacer returns the pacer that times a waiting call's attempts on key. yielded means that the
-// call has first left the key free for other processes.
-func (l *Locker) newPacer(key string, yielded bool) pacer {
+// newPacer returns the pacer that times the attempts on key during t.
+func (l *Locker) newPacer(key string, t turn.Turn) pacer {
 	if l.cfg.Fair {
 		return &fairPacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
 	}
-	p := &pollingPacer{locker: l, contenders: turn.NewContenders(l.prefixedKey(key))}
-	if yielded {
-		p.contenders.AssumeContended()
+	p := &pollingPacer{locker: l, key: key, contenders: turn.NewContenders(l.prefixedKey(key))}
+	if t.Yield > 0 || t.Contended {
+		// Right after a release, a competitor may have the first node and be on its way to the others.
+		justReleased := t.Yield > 0 || t.Idle < turn.Yield+l.nodes.RoundTrip()
+		p.contenders.AssumeContended(t.Rivals, justReleased)
 	}
 	return p
 }
@@ -44,6 +45,7 @@ func (l *Locker) newPacer(key string, yielded bool) pacer {
 // choose the backoff and the node to query first.
 type pollingPacer struct {
 	locker     *Locker         // the waiting call's Locker, for its backoff, clock and nodes
+	key        string          // the key, without the Locker's prefix
 	contenders turn.Contenders // what failed attempts have shown about competing processes
 	pauses     int             // the number of pauses so far
 }
@@ -53,8 +55,8 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
 	step := p.contenders.BackoffStep
-	if errors.Is(failed.err, ErrHeld) {
-		step = l.gate.limitBackoff(step, p.pauses)
+	if l.gate.slots > 0 && errors.Is(failed.err, ErrHeld) {
+		step = min(p.pauses, p.pauses*l.gate.slots/gatePollsPerStep)
 	}
 	p.pauses++
 	return l.sleep(ctx, max(l.cfg.Backoff(step), l.readDelay(failed.valueSize)))
@@ -64,14 +66,16 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
 	nodes := p.locker.nodes
 	canVote := func(i int) bool { return nodes.CannotVote(i, p.locker.clock.Now()) == nil }
-	plan.first, plan.needsFirst = p.contenders.Blocker(nodes.Len(), canVote, nodes.IsPrompt)
-	if !plan.needsFirst {
+	if blocker, ok := p.contenders.Blocker(nodes.Len(), canVote, nodes.IsPrompt); ok {
+		plan.first, plan.needsFirst = blocker, true
+	} else if p.locker.gate.slots == 0 { // the gate's holder has no tie to break
 		plan.first = p.contenders.First(nodes.Len(), nodes.CanGoFirst)
 	}
 	return plan
 }
 
-func (*pollingPacer) stop() {}
+// stop saves the number of competitors for the process's next wait.
+func (p *pollingPacer) stop() { p.locker.queue.RecordRivals(p.key, &p.contenders) }
 
 // readDelay returns the minimum delay before retrying a key whose value has size
 // bytes: a second per MiB, up to MaxTTL. Each attempt reads the value on the

@@ -13,9 +13,8 @@ import (
 //
 // Without Config.Fair, a process that keeps reacquiring a key pauses so that others can
 // get it: after serving its own queued goroutines if it has seen others compete, and
-// otherwise once a second. The pause lasts 16 ms for each second that the process held
-// the key, at least 16 ms and at most 250 ms. While the lock keeps changing holders, an
-// attempt queries one node first, and the rest only if that node grants.
+// otherwise once a second. Package turn times that pause and the attempts, most of which
+// query one node first, and the rest only if that node grants.
 func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) result {
 	if err := l.beginAcquire(ctx, key); err != nil {
 		return failedResult(err)
@@ -72,7 +71,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		}
 	}
 	if (t.Yield > 0 || t.Contended) && pacer == nil {
-		pacer = l.newPacer(key, t.Yield > 0)
+		pacer = l.newPacer(key, t)
 	}
 	try := func() result {
 		res := l.attemptUnlessTooSlow(ctx, key, l.planAttempt(pacer))
@@ -93,7 +92,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		}
 		l.queue.Fail(key, failed.err)
 		if pacer == nil {
-			pacer = l.newPacer(key, false)
+			pacer = l.newPacer(key, t)
 		}
 		if failed.lateGrantTime > 0 {
 			// A majority granted too late, which blocked other clients for nothing. Leave the fair

@@ -14,16 +14,18 @@ const AllNodes = -1
 // Contenders tracks the competing clients that a process has observed while it polls for a key. It
 // chooses the backoff, and the node to query first. It is not safe for concurrent use.
 //
-// When a lock changes holders quickly, a waiter must poll often, and most polls
-// fail. All waiters therefore try the same node first, and contact the others
-// only if it grants. Most attempts then cost one command, and that node breaks
-// the tie between waiters that could otherwise split the vote.
+// A waiter must poll often to notice a release, and most polls fail. All waiters therefore try the
+// same node first, and contact the others only if it grants. Most attempts then cost one command,
+// and that node breaks the tie between waiters that could otherwise split the vote.
 type Contenders struct {
 	BackoffStep int // argument for the Locker's Config.Backoff; a higher one pauses longer
 
-	key      string // the key as stored on the nodes; its hash selects the node to try first
-	staged   bool   // the next attempt tries one node first
-	attempts int    // number of failed attempts
+	key        string // the key as stored on the nodes; its hash selects the node to try first
+	staged     bool   // the next attempt tries one node first
+	attempts   int    // number of failed attempts
+	sinceCheck int    // pauses since the holder changed or all nodes were checked, as multiples of step 0
+	baseLimit  int    // after a change of holder, the limit on BackoffStep is this minus holderChanges
+	eager      bool   // nobody else is polling, so BackoffStep rises slowly until the holder changes
 
 	// The state of each node.
 	failing     nodeset.Set // nodes that have failed, and have not voted since
@@ -44,31 +46,45 @@ type Reply struct {
 	Holder string // digest of the lock token that the node reported, or ""
 }
 
-// While the lock keeps changing holders, the limit on BackoffStep is baseStepLimit minus the number of
-// changes, but at least minStepLimit. With the default backoff, a waiter pauses for up to 32 ms after
-// one change, and up to 8 ms after many.
+// The limit on BackoffStep starts at baseStepLimit, and drops with each change of holder, so that
+// long-time waiters poll most often. With the default backoff, a pause lasts about 2^BackoffStep ms.
 const (
 	baseStepLimit = 5
 	minStepLimit  = 2
 )
 
-// allNodesInterval is the number of holder changes, or of attempts that see no change,
-// after which a waiter that tries one node first contacts all nodes once.
-const allNodesInterval = 8
+// A waiter that tries one node first contacts all nodes now and then, to learn of an outage, or
+// that only the first node has the holder's lock token. Each check can split a competitor's vote.
+const (
+	changesPerCheck = 16  // changes of holder between two such checks
+	pausePerCheck   = 128 // pauses between them while the holder stays, as multiples of step 0
+)
 
 // pollsPerStep is how many attempts must see the same holder for the limit on BackoffStep to rise by
-// one. With the default backoff, a waiter's longest pause then grows by about Yield for each second
+// one. With the default backoff, a waiter's pause then grows by less than Yield for each second
 // that the key is held. So does the holder's yield afterward, so a waiter rarely misses it.
 const pollsPerStep = 128
 
-// NewContenders returns the initial state for attempts on key.
-func NewContenders(key string) Contenders { return Contenders{key: key, BackoffStep: -1} }
+// A process chooses its first pauses by its rivals: the changes of holder that its recent waits have
+// seen. Without any, nobody else is polling, so it starts at step 0. With many, it starts slowly, so
+// that those who have waited for longer go first.
+const (
+	eagerPollsPerStep = 8 // without rivals, the step rises once in this many attempts
+	rivalsPerStep     = 3 // the first step rises by one for this many rivals
+	maxStepLimit      = 7 // the highest first step
+)
 
-// AssumeContended assumes that the key is contended: the next attempt tries a single
-// node first, and the backoff skips its shortest delays.
-func (r *Contenders) AssumeContended() {
-	r.staged = true
-	r.BackoffStep = baseStepLimit - 2
+// NewContenders returns the initial state for attempts on key.
+func NewContenders(key string) Contenders {
+	return Contenders{key: key, BackoffStep: -1, baseLimit: baseStepLimit}
+}
+
+// AssumeContended assumes that the key is as contended as during recent waits, in which its holder
+// changed rivals times. If staged is set, the next attempt tries a single node first.
+func (r *Contenders) AssumeContended(rivals int, staged bool) {
+	r.staged, r.eager = staged, rivals == 0
+	r.baseLimit = min(rivals/rivalsPerStep, maxStepLimit)
+	r.BackoffStep = r.baseLimit - 1
 }
 
 // Blocker returns a node that must grant before the next attempt queries the others, if there is one.
@@ -153,16 +169,10 @@ func FirstNode(key string, nodes int) int {
 // BackoffStep, which determines the next pause, and decides whether the next attempt is staged, that
 // is, tries one node first. [Contenders.First] can overrule that decision.
 //
-// By default, BackoffStep rises by one and the next attempt is not staged. That suits an outage, or a
-// key that stays with one holder. The exceptions need a reply that names a holder:
-//
-//   - The holder has changed. BackoffStep is then limited, and the limit drops with each
-//     change so that long-time waiters do not starve.
-//   - The holder has not changed now but has before, and the nodes that did not fail are
-//     a majority. The limit then rises slowly for as long as the holder stays.
-//
-// In both cases the next attempt is staged, except once in each allNodesInterval. It is
-// never staged if this attempt's failures leave no majority, because a single node cannot
+// By default, BackoffStep rises by one and the next attempt is not staged. That suits an outage.
+// If a reply names a holder, BackoffStep is limited instead. The limit drops with each change of
+// holder, and rises slowly for as long as a holder stays. The next attempt is then staged, unless
+// a check of all nodes is due or this attempt's failures leave no majority. A single node cannot
 // reveal a missing quorum.
 func (r *Contenders) Learn(replies []Reply) {
 	r.attempts++
@@ -180,26 +190,27 @@ func (r *Contenders) Learn(replies []Reply) {
 
 	if changed {
 		r.holderChanges++
-		r.pollsSinceChange = 0
-		limit := max(minStepLimit, baseStepLimit-r.holderChanges)
-		r.BackoffStep = min(r.BackoffStep, limit)
-		quorumCheckDue := r.holderChanges%allNodesInterval == 0
-		r.staged = quorumPossible && !quorumCheckDue
+		r.pollsSinceChange, r.sinceCheck = 0, 0
+		r.BackoffStep = max(minStepLimit, min(r.BackoffStep, r.baseLimit-r.holderChanges))
+		r.staged = quorumPossible && r.holderChanges%changesPerCheck != 0
 		return
 	}
 
 	r.pollsSinceChange++
-	if r.holderChanges == 0 || !quorumPossible {
+	if !quorumPossible {
 		return
 	}
-	limit := max(minStepLimit+1, baseStepLimit-r.holderChanges)
-	limit += r.pollsSinceChange / pollsPerStep
+	least := min(r.pollsSinceChange+1, minStepLimit+1) // a short hold can outlast one pause
+	limit := max(least, baseStepLimit-r.holderChanges) + r.pollsSinceChange/pollsPerStep
+	if r.eager && r.holderChanges == 0 {
+		limit = min(limit, (r.pollsSinceChange-1)/eagerPollsPerStep)
+	}
 	r.BackoffStep = min(r.BackoffStep, limit)
-	// The reported lock token may be a stale one that only the first node has. Check the
-	// others only occasionally, because that can split the vote of a competitor that is
-	// still acquiring.
-	staleCheckDue := r.pollsSinceChange%allNodesInterval == 0
-	r.staged = !staleCheckDue
+	r.sinceCheck += 1 << min(r.BackoffStep, 16)
+	r.staged = r.sinceCheck < pausePerCheck
+	if !r.staged {
+		r.sinceCheck = 0
+	}
 }
 
 // recordReplies updates the state of each node that has voted or failed. It returns the

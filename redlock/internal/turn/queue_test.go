@@ -107,7 +107,7 @@ func TestQueueRemembersContention(t *testing.T) {
 		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["denied"].limit == 0 {
 			t.Fatalf("got %d entries and %d streaks, want only the 2 contended streaks", len(q.entries), len(q.streaks))
 		}
-		if turn := q.Enter(t.Context(), Caller{Key: "wanted", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != Yield {
+		if turn := q.Enter(t.Context(), Caller{Key: "wanted", Clock: clk}, clk.Now()); !turn.Mine || turn.Yield != minYield {
 			t.Error("Enter on a contended key did not grant the turn with a yield")
 		}
 		q.Leave("wanted")

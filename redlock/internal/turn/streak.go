@@ -9,14 +9,15 @@ import (
 const (
 	// Yield is how long a process leaves a key free for other processes, per
 	// second that it has held the key through consecutive leases. The whole
-	// pause is at least Yield and at most maxYield. With the default backoff, a
-	// waiter polls about once in such a pause; see [Contenders.Learn].
+	// pause is between minYield and maxYield; see [streak.pauseLeft]. With the default
+	// backoff, a waiter polls about once in such a pause; see [Contenders.Learn].
 	Yield    = 16 * time.Millisecond
+	minYield = 1500 * time.Microsecond
 	maxYield = 250 * time.Millisecond
 
 	maxStreakLeases = 16          // maximum leases in a streak under contention
 	maxQuietStreak  = time.Second // maximum duration of a streak without known contention
-	maxUncontended  = 8           // streaks without a competitor before contention is considered over
+	maxUncontended  = 16          // streaks without a competitor before contention is considered over
 	maxStreaks      = 1000        // maximum number of idle keys whose streaks are saved
 
 	// Without known contention, every fourth release completes before the next
@@ -34,6 +35,7 @@ type streak struct {
 	leases         int           // number of leases so far
 	limit          int           // leases after which to yield; 0 if no other process is known to want the key
 	uncontended    int           // consecutive earlier streaks without a competitor; maxUncontended lifts limit
+	rivals         int           // moving average of the changes of holder that a wait for the key has seen
 	hadLocalWaiter bool          // a goroutine has waited in the local queue for one of the leases
 	restarts       bool          // the next lease restarts the streak's duration, but not its lease count
 }
@@ -42,7 +44,7 @@ type streak struct {
 // local queue. A lease that took several attempts indicates contention, and
 // starts a new streak sized for the current waiters.
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
-	fresh := streak{began: won, last: won, leases: 1, hadLocalWaiter: waiting > 0}
+	fresh := streak{began: won, last: won, leases: 1, rivals: s.rivals, hadLocalWaiter: waiting > 0}
 	if attempts > 1 {
 		fresh.limit = min(1+waiting, maxStreakLeases)
 		return fresh
@@ -101,9 +103,15 @@ func (s streak) shouldYield(now clock.Instant) bool {
 	return s.leases >= s.limit
 }
 
-// pauseLeft returns how much longer the key must stay free to complete a yield.
+// pauseLeft returns how much longer the key must stay free to complete a yield. Known competitors
+// poll often at first, so they need less than Yield after a short streak. They get twice as long
+// after each pause that they have missed.
 func (s streak) pauseLeft(now clock.Instant) time.Duration {
-	pause := min(max(s.last.Lower(s.began)/maxQuietStreak*Yield, Yield), maxYield)
+	held := s.last.Lower(s.began)
+	pause := min(max(held/maxQuietStreak*Yield, Yield), maxYield)
+	if s.limit > 0 && held/2 < Yield {
+		pause = min(max(held/2<<s.uncontended, minYield), Yield)
+	}
 	return max(0, pause-now.Lower(s.last))
 }
 
