@@ -34,6 +34,7 @@ func (s compareSettings) waiting() (all []scenario) {
 		quick                  bool // runs even with -quick
 	}{
 		{lockers: 1, each: 1, quick: true},
+		{lockers: 2, each: 1, quick: true},
 		{lockers: 8, each: 1, quick: true},
 		{lockers: 32, each: 1, quick: true},
 		{lockers: 8, each: 1, stopped: 2, quick: true},
