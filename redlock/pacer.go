@@ -36,7 +36,7 @@ func (l *Locker) newPacer(key string, t turn.Turn) pacer {
 	if t.Yield > 0 || t.Contended {
 		// Right after a release, a competitor may have the first node and be on its way to the others.
 		justReleased := t.Yield > 0 || t.Idle < turn.Yield+l.nodes.RoundTrip()
-		p.contenders.AssumeContended(t.Rivals, justReleased)
+		p.contenders.AssumeContended(t, justReleased)
 	}
 	return p
 }
@@ -59,7 +59,9 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 		step = min(p.pauses, p.pauses*l.gate.slots/gatePollsPerStep)
 	}
 	p.pauses++
-	return l.sleep(ctx, max(l.cfg.Backoff(step), l.readDelay(failed.valueSize)))
+	delay := max(l.cfg.Backoff(step), l.readDelay(failed.valueSize))
+	p.contenders.Pause(delay)
+	return l.sleep(ctx, delay)
 }
 
 // plan chooses the node, if any, that the next attempt queries before the others.

@@ -2,7 +2,9 @@ package turn
 
 import (
 	"hash/fnv"
+	"math/bits"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/nodeset"
@@ -20,12 +22,12 @@ const AllNodes = -1
 type Contenders struct {
 	BackoffStep int // argument for the Locker's Config.Backoff; a higher one pauses longer
 
-	key        string // the key as stored on the nodes; its hash selects the node to try first
-	staged     bool   // the next attempt tries one node first
-	attempts   int    // number of failed attempts
-	sinceCheck int    // pauses since the holder changed or all nodes were checked, as multiples of step 0
-	baseLimit  int    // after a change of holder, the limit on BackoffStep is this minus holderChanges
-	eager      bool   // nobody else is polling, so BackoffStep rises slowly until the holder changes
+	key        string        // the key as stored on the nodes; its hash selects the node to try first
+	staged     bool          // the next attempt tries one node first
+	attempts   int           // number of failed attempts
+	untilCheck time.Duration // the pauses that remain before the next check of all nodes
+	baseLimit  int           // after a change of holder, the limit on BackoffStep is this minus holderChanges
+	eager      bool          // nobody else is polling, so BackoffStep rises slowly until the holder changes
 
 	// The state of each node.
 	failing     nodeset.Set // nodes that have failed, and have not voted since
@@ -56,8 +58,9 @@ const (
 // A waiter that tries one node first contacts all nodes now and then, to learn of an outage, or
 // that only the first node has the holder's lock token. Each check can split a competitor's vote.
 const (
-	changesPerCheck = 16  // changes of holder between two such checks
-	pausePerCheck   = 128 // pauses between them while the holder stays, as multiples of step 0
+	changesPerCheck = 16                     // changes of holder between two such checks
+	firstCheck      = 32 * time.Millisecond  // pauses until the first check while a holder stays
+	checkInterval   = 128 * time.Millisecond // pauses between later ones
 )
 
 // pollsPerStep is how many attempts must see the same holder for the limit on BackoffStep to rise by
@@ -65,25 +68,25 @@ const (
 // that the key is held. So does the holder's yield afterward, so a waiter rarely misses it.
 const pollsPerStep = 128
 
-// A process chooses its first pauses by its rivals: the changes of holder that its recent waits have
-// seen. Without any, nobody else is polling, so it starts at step 0. With many, it starts slowly, so
-// that those who have waited for longer go first.
+// A process that has recently competed for a key starts at a step that rises with its rivals, the
+// changes of holder that its waits have seen, and with its yield, which follows the length of the work.
+// Those who have waited for longer then go first, unless that would leave the key idle for long.
 const (
+	rivalsPerStep     = 3 // rivals that raise the first step by one
 	eagerPollsPerStep = 8 // without rivals, the step rises once in this many attempts
-	rivalsPerStep     = 3 // the first step rises by one for this many rivals
-	maxStepLimit      = 7 // the highest first step
+	maxStepLimit      = 7 // the highest baseLimit
 )
 
 // NewContenders returns the initial state for attempts on key.
 func NewContenders(key string) Contenders {
-	return Contenders{key: key, BackoffStep: -1, baseLimit: baseStepLimit}
+	return Contenders{key: key, BackoffStep: -1, baseLimit: baseStepLimit, untilCheck: firstCheck}
 }
 
-// AssumeContended assumes that the key is as contended as during recent waits, in which its holder
-// changed rivals times. If staged is set, the next attempt tries a single node first.
-func (r *Contenders) AssumeContended(rivals int, staged bool) {
-	r.staged, r.eager = staged, rivals == 0
-	r.baseLimit = min(rivals/rivalsPerStep, maxStepLimit)
+// AssumeContended assumes that the key is as contended as before t. If staged is set, the next
+// attempt tries a single node first.
+func (r *Contenders) AssumeContended(t Turn, staged bool) {
+	r.staged, r.eager = staged, t.Rivals == 0
+	r.baseLimit = min(max(t.Rivals/rivalsPerStep, bits.Len64(uint64(t.Yield/(Yield/4)))), maxStepLimit)
 	r.BackoffStep = r.baseLimit - 1
 }
 
@@ -172,8 +175,7 @@ func FirstNode(key string, nodes int) int {
 // By default, BackoffStep rises by one and the next attempt is not staged. That suits an outage.
 // If a reply names a holder, BackoffStep is limited instead. The limit drops with each change of
 // holder, and rises slowly for as long as a holder stays. The next attempt is then staged, unless
-// a check of all nodes is due or this attempt's failures leave no majority. A single node cannot
-// reveal a missing quorum.
+// this attempt's failures leave no majority, or a check of all nodes is due; see [Contenders.Pause].
 func (r *Contenders) Learn(replies []Reply) {
 	r.attempts++
 	r.BackoffStep++
@@ -190,7 +192,7 @@ func (r *Contenders) Learn(replies []Reply) {
 
 	if changed {
 		r.holderChanges++
-		r.pollsSinceChange, r.sinceCheck = 0, 0
+		r.pollsSinceChange, r.untilCheck = 0, firstCheck
 		r.BackoffStep = max(minStepLimit, min(r.BackoffStep, r.baseLimit-r.holderChanges))
 		r.staged = quorumPossible && r.holderChanges%changesPerCheck != 0
 		return
@@ -203,13 +205,16 @@ func (r *Contenders) Learn(replies []Reply) {
 	least := min(r.pollsSinceChange+1, minStepLimit+1) // a short hold can outlast one pause
 	limit := max(least, baseStepLimit-r.holderChanges) + r.pollsSinceChange/pollsPerStep
 	if r.eager && r.holderChanges == 0 {
-		limit = min(limit, (r.pollsSinceChange-1)/eagerPollsPerStep)
+		limit = min(limit, r.baseLimit+(r.pollsSinceChange-1)/eagerPollsPerStep)
 	}
-	r.BackoffStep = min(r.BackoffStep, limit)
-	r.sinceCheck += 1 << min(r.BackoffStep, 16)
-	r.staged = r.sinceCheck < pausePerCheck
-	if !r.staged {
-		r.sinceCheck = 0
+	r.BackoffStep, r.staged = min(r.BackoffStep, limit), true
+}
+
+// Pause records the pause that follows Learn, which can make a check of all nodes due.
+func (r *Contenders) Pause(d time.Duration) {
+	r.untilCheck -= max(d, time.Millisecond)
+	if r.untilCheck <= 0 && r.pollsSinceChange > 0 {
+		r.staged, r.untilCheck = false, checkInterval
 	}
 }
 

@@ -44,7 +44,7 @@ func TestContendersChooseFirstNode(t *testing.T) {
 		down, want     int
 	}{
 		{"one holder", "aaaaa aaaaa", 0, 0},
-		{"one holder, check is due", "aaaaa" + strings.Repeat(" a----", 8), 0, AllNodes},
+		{"one holder, check is due", "aaaaa a---- a---- a----", 0, AllNodes},
 		{"new holder", "aaaaa bbbbb", 0, 0},
 		{"first node was not awaited", "-aaa- -bbb-", 0, 0},
 		{"few nodes were awaited", "a-a-- b-b--", 0, 0},
@@ -52,7 +52,7 @@ func TestContendersChooseFirstNode(t *testing.T) {
 		{"first node fails", "!aaaa !bbbb -c---", 0, 1},
 		{"first node has recovered", "!aaaa bbbbb", 0, 0},
 		{"bare majority", "", 2, 2},
-		{"bare majority, one holder for long", strings.Repeat(" --a--", 9), 2, AllNodes},
+		{"bare majority, one holder for long", "--a-- --a-- --a-- --a--", 2, AllNodes},
 		{"no majority", "---aa ---bb", 3, AllNodes},
 		{"majority fails", "aaaaa bb!!!", 0, AllNodes},
 	} {
@@ -110,5 +110,6 @@ func learn(c *Contenders, attempts string) {
 			replies[(FirstNode(c.key, 5)+i)%5] = Reply{Voted: holder != "", Failed: r == '!', Holder: holder}
 		}
 		c.Learn(replies)
+		c.Pause(firstCheck / 4)
 	}
 }

@@ -17,7 +17,7 @@ const (
 
 	maxStreakLeases = 16          // maximum leases in a streak under contention
 	maxQuietStreak  = time.Second // maximum duration of a streak without known contention
-	maxUncontended  = 16          // streaks without a competitor before contention is considered over
+	maxUncontended  = 12          // streaks without a competitor before contention is considered over
 	maxStreaks      = 1000        // maximum number of idle keys whose streaks are saved
 
 	// Without known contention, every fourth release completes before the next
