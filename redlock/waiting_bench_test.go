@@ -36,13 +36,6 @@ func medians(t *testing.T, f func(*memDeployment) []float64) (figures []float64)
 	return figures
 }
 
-func (d *memDeployment) operations() (n float64) {
-	for _, node := range d.mem {
-		n += float64(node.Asked())
-	}
-	return n
-}
-
 // A waiter waits for many keys, which are released one by one within 0.3 s after the hold.
 func TestWaitingWakeUp(t *testing.T) {
 	for _, test := range []struct {
@@ -75,9 +68,9 @@ func TestWaitingWakeUp(t *testing.T) {
 					})
 				}
 				time.Sleep(test.hold - time.Second + nearTrip) // the holder's own acquires do not count
-				before := d.operations()
+				before := operationsOn(d.mem)
 				time.Sleep(time.Second - nearTrip)
-				polls := (d.operations() - before) / float64(test.keys)
+				polls := float64(operationsOn(d.mem)-before) / float64(test.keys)
 				calls.Wait()
 				slices.Sort(lags)
 				return []float64{lags[test.keys/2], polls}
@@ -139,7 +132,7 @@ func (r rush) run(d *memDeployment) []float64 {
 	}
 	calls.Wait()
 	inUse := float64(worked) / float64(span) / float64(max(r.slots, 1))
-	return []float64{inUse, longest.Seconds() * 1000, slices.Min(turns) * float64(r.lockers) / total, d.operations() / total}
+	return []float64{inUse, longest.Seconds() * 1000, slices.Min(turns) * float64(r.lockers) / total, float64(operationsOn(d.mem)) / total}
 }
 
 func TestWaitingKeepsKeyInUse(t *testing.T) {
