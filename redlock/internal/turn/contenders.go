@@ -68,9 +68,9 @@ const (
 // that the key is held. So does the holder's yield afterward, so a waiter rarely misses it.
 const pollsPerStep = 128
 
-// A process that has recently competed for a key starts at a step that rises with its rivals, the
-// changes of holder that its waits have seen, and with its yield, which follows the length of the work.
-// Those who have waited for longer then go first, unless that would leave the key idle for long.
+// After recent contention, the first BackoffStep rises with Turn.Rivals and with Turn.Yield. A process
+// thus starts slowly if many others are waiting or the work is long, so that earlier waiters go first.
+// Otherwise it starts quickly, so that the key does not stay idle.
 const (
 	rivalsPerStep     = 3 // rivals that raise the first step by one
 	eagerPollsPerStep = 8 // without rivals, the step rises once in this many attempts
