@@ -154,7 +154,7 @@ func TestRedisNeedsTokenKeyOnlyIfServerCanEvictIt(t *testing.T) {
 // A script that is replicated as text may not write after INFO. Redis 7 has no such scripts.
 func TestRedisWritesAfterReadingPolicy(t *testing.T) {
 	client, guard := guarded(t)
-	if redisproc.MajorVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		do(t, client, "debug", "lua-always-replicate-commands", 0)
 	}
 	if _, err := guard.Run(t.Context(), stockFence, 42, set, []string{stock}, "first"); err != nil {
@@ -171,7 +171,7 @@ func TestRedisWorksWithoutInfo(t *testing.T) {
 			t.Error(err)
 		}
 		denials, err := client.Do(t.Context(), "acl", "log").Slice()
-		canAsk := redisproc.MajorVersion(t) >= 7
+		canAsk := !redisproc.IsBefore(t, 7)
 		if err != nil || canAsk && len(denials) > 0 {
 			t.Errorf("ACL LOG = %v, %v; want no denial", denials, err)
 		}

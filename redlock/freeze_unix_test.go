@@ -70,7 +70,7 @@ func TestProcessFrozenWhileConnecting(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	if serverVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7") // the handshake of an older server has another length
 	}
 	server := startServer(t, redisproc.Options{})

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -127,7 +126,7 @@ func TestREADMEProgramOnThreeMasters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	t.Parallel()
 	page, err := os.ReadFile("../README.md")
 	if err != nil {

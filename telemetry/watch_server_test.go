@@ -13,7 +13,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -106,7 +105,7 @@ func TestWatchReportsExclusions(t *testing.T) {
 }
 
 func TestShardsHaveTheirOwnSeries(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestRepeatedNodesAccumulate(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	var flags []string
 	for i, c := range clients {
-		clitest.SetKey(t, c, "k", mine, time.Hour)
+		redisproc.SetKey(t, c, "k", mine, time.Hour)
 		flags = append(flags, "-nodes", urls[i])
 	}
 	bench.Check(t, cli.ExitOK, "3 of 3", append([]string{"locks"}, flags...)...)
@@ -26,7 +26,7 @@ func TestRepeatedNodesAccumulate(t *testing.T) {
 }
 
 func TestNodesAcceptCommonAddressForms(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	list := clients[0].Options().Addr + " valkey://" + clients[1].Options().Addr + "\n" + strings.ToUpper(urls[2]) + "\n"
 	bench.Check(t, cli.ExitOK, "no locks", "locks", "-nodes", list, "-nodes", list)
 	bench.Check(t, cli.ExitOK, "verdict: clean", "run", "-n", "4", "-c", "1", "-nodes", list)
@@ -50,7 +50,7 @@ func TestCommandsExplainTLSMismatch(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clients, _ := clitest.StartRedis(t)
+	clients, _ := redisproc.StartRedis(t)
 	secure := httptest.NewTLSServer(nil)
 	defer secure.Close()
 	for url, want := range map[string]string{

@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 const (
@@ -41,7 +42,7 @@ func acquireWith(t *testing.T, name string, urls []string, key string) peer.Leas
 }
 
 func TestLocksShowsForeignHolders(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	acquireWith(t, "redsync", urls, "k")
 	bench.Check(t, cli.ExitOK, "k another library", "locks", "-nodes", nodes)
@@ -58,7 +59,7 @@ func TestLocksShowsForeignHolders(t *testing.T) {
 }
 
 func TestLocksIgnoresFenceCounters(t *testing.T) {
-	_, urls := clitest.StartRedis(t)
+	_, urls := redisproc.StartRedis(t)
 	for _, key := range []string{"k", "{tag}:k"} {
 		if err := acquireWith(t, "quorumlock-fenced", urls[:1], key).Release(t.Context()); err != nil {
 			t.Fatal(err)
@@ -68,15 +69,15 @@ func TestLocksIgnoresFenceCounters(t *testing.T) {
 }
 
 func TestFreeKeepsForeignValues(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	acquireWith(t, "redsync", urls, "redsync")
 	acquireWith(t, "redsync", urls, "mixed")
-	clitest.SetKey(t, clients[0], "mixed", mine, time.Hour)
+	redisproc.SetKey(t, clients[0], "mixed", mine, time.Hour)
 	for _, c := range clients {
-		clitest.SetKey(t, c, "data:custom", "worker-1", time.Hour)
-		clitest.SetKey(t, c, "data:empty", "", time.Hour)
-		clitest.SetKey(t, c, "data:persistent", theirs, 0)
+		redisproc.SetKey(t, c, "data:custom", "worker-1", time.Hour)
+		redisproc.SetKey(t, c, "data:empty", "", time.Hour)
+		redisproc.SetKey(t, c, "data:persistent", theirs, 0)
 		c.HSet(t.Context(), "data:hash", "a", "b")
 	}
 	if text := bench.Check(t, cli.ExitOK, "4 other keys", "locks", "-nodes", nodes, "-match", "data:*"); strings.Contains(text, "no locks") {

@@ -9,7 +9,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
@@ -52,7 +51,7 @@ func testGroup(t *testing.T, url, facts string, master *redisproc.Server, master
 
 	checkProcess(t, cli.ExitOK, "written", with("init")...)
 	c := connect(master)
-	clitest.SetKey(t, c, "{locks}:k", mine, time.Hour)
+	redisproc.SetKey(t, c, "{locks}:k", mine, time.Hour)
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", with("locks")...)
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", "locks", "-nodes", url)
 	checkProcess(t, cli.ExitOK, "freed on 1 of 1", with("free", "-yes", "k")...)
@@ -70,7 +69,7 @@ func TestCommandsWorkOnSentinelGroup(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{
 		Replicas: 1, DownAfter: time.Minute, Password: groupPassword, SentinelPassword: groupPassword + "s",
 		Args: []string{"--min-replicas-to-write", "1"},
@@ -90,7 +89,7 @@ func TestCommandsWorkOnCluster(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	g, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: 5 * time.Second, Password: groupPassword})
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -45,7 +44,7 @@ var aclCommand = regexp.MustCompile(`ACL SETUSER locker .*`)
 // of the user in the manual.
 func startWithDocumentedACL(t *testing.T) ([]*redis.Client, []string) {
 	t.Helper()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +104,7 @@ func TestCommandsDoNotWaitForNewServers(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	text := bench.Check(t, cli.ExitOK, "verdict: clean", onNodes(shortRun, urls...)...)
 	text += checkMeasured(t, onNodes(shortCompare+" -with quorumlock,quorumlock-single", urls...))
 	if strings.Contains(text, "cannot vote") || strings.Contains(text, "no quorum") {
@@ -147,7 +146,7 @@ func TestCompareListsGrantsOfAllLibraries(t *testing.T) {
 	}
 	t.Parallel()
 	clients, urls := startWithDocumentedACL(t)
-	if redisproc.MajorVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 	}
 	sendAll(t, "ACL SETUSER locker -exists -time", clients...)
@@ -167,7 +166,7 @@ func TestClusterMemberGetsURLToUse(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	g, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute, Password: groupPassword})
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +196,7 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 		"CONFIG SET requirepass other":                           "rejects this client",
 		"ACL SETUSER default -scan":                              "ACL SETUSER default +scan",
 	} {
-		clients, urls := clitest.StartRedis(t)
+		clients, urls := redisproc.StartRedis(t)
 		args := onNodes(shortRun, urls...)
 		sendAll(t, fault, clients[0])
 		bench.Check(t, cli.ExitOK, want, args...)
@@ -210,7 +209,7 @@ func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
 
 func TestRunStopsWithoutEval(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	sendAll(t, "ACL SETUSER default -eval", clients...)
 	for _, line := range []string{shortRun, shortRun + " -best-effort"} {
 		bench.Check(t, cli.ExitFailure, "ACL SETUSER default +eval", onNodes(line, urls[0])...)
@@ -230,7 +229,7 @@ func TestRunStopsIfReleaseCommandIsRenamed(t *testing.T) {
 
 func TestRunMeasuresDespiteWarnings(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	sendAll(t, "CONFIG SET maxmemory 1gb", clients[2])
 	sendAll(t, "CONFIG SET maxmemory-policy allkeys-lru", clients[2])
 	sendAll(t, "ACL SETUSER default -pexpire", clients...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // A tlsCommand is a command line, with its output if it reaches a node and its exit
@@ -182,7 +183,7 @@ func TestCommandsRejectBadTLSFlags(t *testing.T) {
 func TestTLSFlagsLeavePlaintextNodesAlone(t *testing.T) {
 	t.Parallel()
 	n := clitest.StartTLS(t, "server")
-	_, urls := clitest.StartRedis(t)
+	_, urls := redisproc.StartRedis(t)
 	flags := append([]string{"-nodes", n.URL, "-nodes", urls[0]}, n.Flags()...)
 	bench.Check(t, cli.ExitOK, "no lock left on 2 of 2 nodes", append([]string{"run", "-durable", "-n", "4", "-c", "1"}, flags...)...)
 }

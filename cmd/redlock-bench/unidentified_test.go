@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestCommandsAllowUnidentifiedNodes(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	if err := clients[0].Do(t.Context(), "acl", "setuser", "default", "-info").Err(); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -98,7 +97,7 @@ func TestBestEffortWarnsOfOneShardUntilPrefixHasHashTag(t *testing.T) {
 }
 
 func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	h := newHost(t)
 	addr := h.startCluster(redisproc.ClusterOptions{Shards: 1, Replicas: -1})
 	client := redis.NewClient(&redis.Options{Addr: addr})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestExecReadsPrefixFromEnvironment(t *testing.T) {
@@ -66,7 +66,7 @@ func TestOtherCommandsAcceptDamagedPrefix(t *testing.T) {
 	h := newHost(t, "lock:\r")
 	h.env = append(h.env, cli.PrefixEnv+"=lock:\r")
 	for i := range h.servers {
-		clitest.SetKey(t, h.client(i), "lock:\rk", "0b6a2b5e-58a1-4a0c-9d0c-6f3b3b1a2c4d", time.Hour)
+		redisproc.SetKey(t, h.client(i), "lock:\rk", "0b6a2b5e-58a1-4a0c-9d0c-6f3b3b1a2c4d", time.Hour)
 	}
 	h.check("redlock locks -json -", 0, `"key": "lock:\rk"`)
 	h.check("redlock doctor -json - | cat", 0, `"prefix": "lock:\r"`) // the status depends on the nodes' latency

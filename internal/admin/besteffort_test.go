@@ -65,7 +65,7 @@ func TestLocksAndFreeServeBestEffortOnGroups(t *testing.T) {
 
 func TestInitWritesOnlyWithoutBestEffort(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	with := func(line string) []string { return append(strings.Fields(line), "-nodes", patientNodes(urls...)) }
 	prog.Check(t, cli.ExitOK, "nothing was written", with("init -best-effort")...)
 	prog.Check(t, cli.ExitOK, "nothing was written", with("init -best-effort -unused")...)

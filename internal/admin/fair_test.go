@@ -31,7 +31,7 @@ func setRoster(t *testing.T, c *redis.Client, key, header string, texts ...strin
 		r.Entries = append(r.Entries, roster.Entry{Deadline: hourMS, Text: text})
 	}
 	value, pttl := r.Format(header)
-	clitest.SetKey(t, c, key, value, time.Duration(pttl)*time.Millisecond)
+	redisproc.SetKey(t, c, key, value, time.Duration(pttl)*time.Millisecond)
 }
 
 // setWaiters stores a queue for key, and the flag.
@@ -42,7 +42,7 @@ func setWaiters(t *testing.T, c *redis.Client, key string, names ...string) {
 		texts = append(texts, roster.Waiter{Ticket: int64(i), ID: "id." + name, Name: name}.String())
 	}
 	setRoster(t, c, node.QueueKey(key), roster.QueueHeader, texts...)
-	clitest.SetKey(t, c, "quorumlock:waiting", "1", time.Hour)
+	redisproc.SetKey(t, c, "quorumlock:waiting", "1", time.Hour)
 }
 
 func listLocks(t *testing.T, urls []string, flags ...string) (l lockList) {
@@ -93,7 +93,7 @@ func addReader(t *testing.T, urls []string, name string) *redlock.Lease {
 }
 
 func TestLocksShowsReadersAndWaitersOfLockers(t *testing.T) {
-	_, urls := clitest.StartRedis(t)
+	_, urls := redisproc.StartRedis(t)
 	leases := []*redlock.Lease{addReader(t, urls, "api-1"), addReader(t, urls, "api-2")}
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
@@ -129,11 +129,11 @@ func TestLocksShowsReadersAndWaitersOfLockers(t *testing.T) {
 }
 
 func TestLocksAndFreeAcceptAnyBraces(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, key := range []string{"a}b", "{}x", "a{b", "}{"} {
 		for _, c := range clients {
-			clitest.SetKey(t, c, key, "0f8fad5b-d9cb-469f-a165-70867728950e", time.Hour)
-			clitest.SetKey(t, c, keyname.Counter(key), "7", time.Hour)
+			redisproc.SetKey(t, c, key, "0f8fad5b-d9cb-469f-a165-70867728950e", time.Hour)
+			redisproc.SetKey(t, c, keyname.Counter(key), "7", time.Hour)
 			setWaiters(t, c, key, "batch")
 		}
 		if l := listLocks(t, urls, "-match", key); len(l.Locks) != 1 || !l.Locks[0].Held || len(l.Locks[0].Waiters) != 1 {
@@ -150,7 +150,7 @@ func TestLocksAndFreeAcceptAnyBraces(t *testing.T) {
 }
 
 func TestLocksCountsVotesForEachReader(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	setRoster(t, clients[0], "k", roster.ReadersHeader, mine)
 	setRoster(t, clients[1], "k", roster.ReadersHeader, theirs)
 	if l := listLocks(t, urls).Locks; len(l) != 1 || l[0].Held || l[0].Votes != 1 || len(l[0].Readers) != 2 {
@@ -167,7 +167,7 @@ func TestLocksCountsVotesForEachReader(t *testing.T) {
 }
 
 func TestLocksMatchesQueuesByTheirLock(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, key := range []string{"stock", "stock:1", "stock:12", "{u}:cart"} {
 		setWaiters(t, clients[0], key, "w")
 	}
@@ -197,7 +197,7 @@ func TestLocksMatchesQueuesByTheirLock(t *testing.T) {
 }
 
 func TestLocksEscapesNamesOfReadersAndWaiters(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	setRoster(t, clients[0], "k", roster.ReadersHeader, theirs+" a\x1b[2J\tb")
 	setWaiters(t, clients[0], "k", "c\x1b[2J\rd")
 	prog.Check(t, cli.ExitOK, "reader a?[2J?b", "locks", "-nodes", urls[0])
@@ -205,7 +205,7 @@ func TestLocksEscapesNamesOfReadersAndWaiters(t *testing.T) {
 }
 
 func TestFreeKeepsKeysOfWaiters(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	for _, c := range clients {
 		setWaiters(t, c, "k", "w")
@@ -213,7 +213,7 @@ func TestFreeKeepsKeysOfWaiters(t *testing.T) {
 	prog.Check(t, cli.ExitOK, "k nobody – – waiter 1, to write: w – 3 of 3", "locks", "-nodes", nodes)
 	prog.Check(t, cli.ExitFailure, errNotHeld.Error(), "free", "-yes", "-nodes", nodes, "k")
 	for _, c := range clients {
-		clitest.SetKey(t, c, "k", string(node.Reserved), time.Hour)
+		redisproc.SetKey(t, c, "k", string(node.Reserved), time.Hour)
 	}
 	if l := listLocks(t, urls).Locks; len(l) != 1 || !l[0].Reserved || l[0].Held || l[0].Foreign || l[0].Holder+l[0].Name != "" || len(l[0].Waiters) != 1 {
 		t.Errorf("got %+v", l)
@@ -225,8 +225,8 @@ func TestFreeKeepsKeysOfWaiters(t *testing.T) {
 
 	// A reservation does not hide a lease, and a client without Fair may lock any name.
 	for _, key := range []string{"k", "k:queue:{k}", "quorumlock:waiting"} {
-		clitest.SetKey(t, clients[0], key, mine, time.Hour)
-		clitest.SetKey(t, clients[1], key, mine, time.Hour)
+		redisproc.SetKey(t, clients[0], key, mine, time.Hour)
+		redisproc.SetKey(t, clients[1], key, mine, time.Hour)
 		if l := listLocks(t, urls).Locks; key == "k" && (len(l) != 1 || !l[0].Held) {
 			t.Errorf("got %+v, want only the lease", l)
 		}
@@ -240,7 +240,7 @@ type readerFunc func([]byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestFreeKeepsReaderThatArrivesLater(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	shown := addReader(t, urls, "shown")
 	s, err := parseFree("prog", []string{"-nodes", nodes, "k"})
@@ -273,16 +273,16 @@ func TestFreeKeepsReaderThatArrivesLater(t *testing.T) {
 }
 
 func TestFreeReadersScriptSetsTTLAndKeepsOtherValues(t *testing.T) {
-	clients, _ := clitest.StartRedis(t)
+	clients, _ := redisproc.StartRedis(t)
 	c, lock := clients[0], foundLock{Key: "k", kind: keyReaders, Readers: []foundReader{{token: mine}}}
 	both, _ := roster.Roster{Entries: []roster.Entry{{Deadline: 9 * hourMS, Text: mine}, {Deadline: hourMS, Text: theirs}}}.Format(roster.ReadersHeader)
 	for value, ttl := range map[string]time.Duration{both: 0, mine: time.Hour, "1" + both[1:]: time.Hour} {
-		clitest.SetKey(t, c, "k", value, ttl)
+		redisproc.SetKey(t, c, "k", value, ttl)
 		if n, err := lock.release(t.Context(), c, "k").Int(); n != 0 || err != nil || c.Get(t.Context(), "k").Val() != value {
 			t.Errorf("%q with TTL %v: got %d, %v, or the value changed", value, ttl, n, err)
 		}
 	}
-	clitest.SetKey(t, c, "k", both, 9*time.Hour)
+	redisproc.SetKey(t, c, "k", both, 9*time.Hour)
 	for _, want := range []int{1, 0} {
 		n, err := lock.release(t.Context(), c, "k").Int()
 		if ttl := c.PTTL(t.Context(), "k").Val(); n != want || err != nil || ttl > time.Hour || ttl < time.Hour/2 {
@@ -292,7 +292,7 @@ func TestFreeReadersScriptSetsTTLAndKeepsOtherValues(t *testing.T) {
 }
 
 func TestInitIgnoresKeysOfFair(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, c := range clients {
 		setWaiters(t, c, "k", "w")
 	}
@@ -304,7 +304,7 @@ func TestDoctorChecksFairOnGroups(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	sentinel, err := redisproc.StartSentinelGroup(t.Context(), safeSentinel)
 	if err != nil {
 		t.Fatal(err)

@@ -21,11 +21,11 @@ import (
 )
 
 func TestMissingPrefixSuggestsKey(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	const key = "app[1]:stock:42"
 	for _, c := range clients {
-		clitest.SetKey(t, c, key, mine, time.Hour)
+		redisproc.SetKey(t, c, key, mine, time.Hour)
 	}
 	text := prog.Check(t, cli.ExitFailure, key, "free", "-yes", "-nodes", nodes, "stock:42") +
 		prog.Check(t, cli.ExitOK, key, "locks", "-nodes", nodes, "-match", "stock:*") +
@@ -41,16 +41,16 @@ func TestMissingPrefixSuggestsKey(t *testing.T) {
 	clitest.CheckCopies(t, clients, key, 3)
 	for _, arg := range []string{"stock:42", key} { // locks prints the second form
 		for _, c := range clients {
-			clitest.SetKey(t, c, key, mine, time.Hour)
+			redisproc.SetKey(t, c, key, mine, time.Hour)
 		}
 		prog.Check(t, cli.ExitOK, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", arg)
 	}
 }
 
 func TestFreeAcceptsPastedKeys(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, key := range []string{"a\nb", "a\x00b", "\xff'", "a\u00a0b", " a b ", "it's", `"a"`, `"a\n"`, `a\n`, "$HOME*", "-a", "größe"} {
-		clitest.SetKey(t, clients[0], key, mine, time.Hour)
+		redisproc.SetKey(t, clients[0], key, mine, time.Hour)
 		out, _, _ := prog.Run("locks", "-nodes", urls[0])
 		shown, _, _ := strings.Cut(strings.Split(out, "\n")[1], "  ")
 		pasted, err := exec.Command("sh", "-c", "printf %s "+shown).Output()
@@ -58,7 +58,7 @@ func TestFreeAcceptsPastedKeys(t *testing.T) {
 			t.Errorf("%s: %v", shown, err)
 		}
 		for _, arg := range []string{string(pasted), shown} {
-			clitest.SetKey(t, clients[0], key, mine, time.Hour)
+			redisproc.SetKey(t, clients[0], key, mine, time.Hour)
 			prog.Check(t, cli.ExitOK, shown, "locks", "-nodes", urls[0], "-match", arg)
 			prog.Check(t, cli.ExitOK, "freed on 1", "free", "-yes", "-nodes", urls[0], arg)
 		}
@@ -67,9 +67,9 @@ func TestFreeAcceptsPastedKeys(t *testing.T) {
 }
 
 func TestUnreadableNodesAreNotFree(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, c := range clients {
-		clitest.SetKey(t, c, "k", mine, time.Hour)
+		redisproc.SetKey(t, c, "k", mine, time.Hour)
 	}
 	prog.Check(t, cli.ExitFailure, "WRONGPASS", "free", "-nodes", "redis://u:p@"+clients[0].Options().Addr, "k")
 	prog.Check(t, cli.ExitFailure, "out of range", "free", "-nodes", urls[0]+"/99", "k")
@@ -84,7 +84,7 @@ func TestUnreadableNodesAreNotFree(t *testing.T) {
 }
 
 func TestFreeDeletesOnlyConfirmedLease(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	s, err := parseFree("prog", []string{"-nodes", nodes, "stock:42"})
 	if err != nil {
@@ -109,12 +109,12 @@ func TestFreeDeletesOnlyConfirmedLease(t *testing.T) {
 		{"-yes", "", true, nil, cli.ExitOK, ",,"},
 		{"holder changed", "y\n", false, func() {
 			for _, c := range clients {
-				clitest.SetKey(t, c, "stock:42", theirs, time.Hour)
+				redisproc.SetKey(t, c, "stock:42", theirs, time.Hour)
 			}
 		}, cli.ExitFailure, theirs + "," + theirs + "," + theirs},
 	} {
 		for _, c := range clients {
-			clitest.SetKey(t, c, "stock:42", mine, time.Hour)
+			redisproc.SetKey(t, c, "stock:42", mine, time.Hour)
 		}
 		var out, errs bytes.Buffer
 		s.yes = test.yes
@@ -152,14 +152,14 @@ func (a *hookReader) Read(p []byte) (int, error) {
 
 // A renewal restores the key on n1 before the deletion has reached n3.
 func TestFreeDeletesKeyThatIsRestoredMeanwhile(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	slow, err := redisproc.NewProxy(clients[2].Options().Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer slow.Close()
 	for _, c := range clients {
-		clitest.SetKey(t, c, "k", mine, time.Hour)
+		redisproc.SetKey(t, c, "k", mine, time.Hour)
 	}
 	s, err := parseFree("prog", []string{"-nodes", urls[0] + "," + urls[1] + ",redis://" + slow.Addr(), "k"})
 	if err != nil {
@@ -196,7 +196,7 @@ func TestFreeWithoutOneNode(t *testing.T) {
 		"bare majority":      {true, cli.ExitFailure, errRestorable.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			clients, urls := clitest.StartRedis(t)
+			clients, urls := redisproc.StartRedis(t)
 			cut, err := redisproc.NewProxy(clients[0].Options().Addr)
 			if err != nil {
 				t.Fatal(err)

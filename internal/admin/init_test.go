@@ -18,7 +18,7 @@ import (
 
 func TestInitSkipsQuarantineOnlyIfUnused(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	const key = "app:" + keyname.Marker
 	with := func(args ...string) []string {
 		return append(args, "-nodes", patientNodes(urls...), "-prefix", "app:", "-max-ttl", "1h")
@@ -56,7 +56,7 @@ func TestInitSkipsQuarantineOnlyIfUnused(t *testing.T) {
 	prog.Check(t, cli.ExitProblems, "("+strings.ReplaceAll(string(r.Nodes[2].QuarantineCause), "_", " ")+")", doctor...)
 
 	// A marker that names another server process was restored or replicated.
-	clitest.SetKey(t, clients[1], key, marker, time.Hour)
+	redisproc.SetKey(t, clients[1], key, marker, time.Hour)
 	prog.Check(t, cli.ExitWarnings, "outdated no", with("init")...)
 
 	prog.Check(t, cli.ExitOK, "kept now 3 of 3 nodes vote now", with("init", "-unused")...)
@@ -102,7 +102,7 @@ func TestLocksAndFreeWriteNoMarker(t *testing.T) {
 
 func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	missing := filepath.Join(t.TempDir(), "missing")
 	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", patientNodes(append(urls, "unix://"+missing)...))
 	clitest.CheckCopies(t, clients, keyname.Marker, 0)
@@ -112,9 +112,9 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 
 func TestLocksAndFreeSkipMarker(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	const key = "app:" + keyname.Marker
-	clitest.SetKey(t, clients[0], key, mine, time.Hour) // only its name tells it from a lock
+	redisproc.SetKey(t, clients[0], key, mine, time.Hour) // only its name tells it from a lock
 	for _, flags := range [][]string{{}, {"-all"}, {"-match", key}, {"-match", "marker"}} {
 		if text := prog.Check(t, cli.ExitOK, "", append([]string{"locks", "-nodes", urls[0]}, flags...)...); text != "no locks" {
 			t.Errorf("locks %q: %s", flags, text)

@@ -201,9 +201,9 @@ func TestInitUnusedTellsLocksFromOtherKeys(t *testing.T) {
 
 func TestInitUnusedIgnoresWaiters(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	setWaiters(t, clients[0], "k", "w")
-	clitest.SetKey(t, clients[0], "k", string(node.Reserved), time.Hour)
+	redisproc.SetKey(t, clients[0], "k", string(node.Reserved), time.Hour)
 	deployment{t, patientNodes(urls...), ""}.initUnusedSilently()
 }
 
@@ -265,7 +265,7 @@ func TestInitUnusedFindsLocksInGroups(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	for _, d := range startGroups(t, safeSentinel) {
 		others := []string{"other:" + d.prefix}
 		if strings.Contains(d.nodes, "shards=3") { // these put the tag elsewhere in the same name

@@ -70,7 +70,7 @@ func TestScanAgreesWithAndWithoutGetRange(t *testing.T) {
 		t.Errorf("the copies of a value differ:\n%s", text)
 	}
 
-	if redisproc.MajorVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		return // the server may not count its error replies
 	}
 	for _, s := range servers[1:] {

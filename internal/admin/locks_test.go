@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -20,17 +20,17 @@ const (
 )
 
 func TestLocksAreListedWithTheirHolders(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	for i, c := range clients {
-		clitest.SetKey(t, c, "stock:42", mine, time.Duration(i+1)*100*time.Second)
-		clitest.SetKey(t, c, "stock:42:fence", "1797874312630948", time.Hour)
-		clitest.SetKey(t, c, "stock:a page", "<html>", time.Hour)
-		clitest.SetKey(t, c, "stock:for ever", theirs, 0)
-		clitest.SetKey(t, c, "cart:\x1b[2J", theirs, time.Hour)
+		redisproc.SetKey(t, c, "stock:42", mine, time.Duration(i+1)*100*time.Second)
+		redisproc.SetKey(t, c, "stock:42:fence", "1797874312630948", time.Hour)
+		redisproc.SetKey(t, c, "stock:a page", "<html>", time.Hour)
+		redisproc.SetKey(t, c, "stock:for ever", theirs, 0)
+		redisproc.SetKey(t, c, "cart:\x1b[2J", theirs, time.Hour)
 		c.LPush(context.Background(), "stock:list", theirs)
 	}
-	clitest.SetKey(t, clients[1], "stock:7", theirs, time.Hour)
+	redisproc.SetKey(t, clients[1], "stock:7", theirs, time.Hour)
 
 	var out, errs bytes.Buffer
 	if status := execute([]string{"locks", "-nodes", nodes, "-match", "stock:*"}, cli.Console{Stdout: &out, Stderr: &errs}); status != cli.ExitOK {

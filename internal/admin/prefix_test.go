@@ -8,15 +8,16 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 func TestLocksAndFreeReadPrefixFromEnvironment(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	t.Setenv(cli.NodesEnv, urls[0])
 	t.Setenv(cli.PrefixEnv, "lock:")
 	for _, key := range []string{"lock:stock:1", "lock:stock:2", "other:stock:3"} {
-		clitest.SetKey(t, clients[0], key, mine, time.Hour)
+		redisproc.SetKey(t, clients[0], key, mine, time.Hour)
 	}
 	for _, glob := range []string{"*", "stock:*", "stock:1", "lock:*", "lock:stock:*", "lock:stock:1"} {
 		if text := prog.Check(t, cli.ExitOK, "lock:stock:1 orders", "locks", "-match", glob); strings.Contains(text, "other:") {
@@ -36,16 +37,16 @@ func TestLocksAndFreeReadPrefixFromEnvironment(t *testing.T) {
 
 func TestLocksPrefersPatternWithoutPrefix(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
-	clitest.SetKey(t, clients[0], "lock:k", mine, time.Hour)
-	clitest.SetKey(t, clients[0], "lock:lock:k", mine, time.Hour)
+	clients, urls := redisproc.StartRedis(t)
+	redisproc.SetKey(t, clients[0], "lock:k", mine, time.Hour)
+	redisproc.SetKey(t, clients[0], "lock:lock:k", mine, time.Hour)
 	if text := prog.Check(t, cli.ExitOK, " lock:lock:k ", "locks", "-nodes", urls[0], "-prefix", "lock:", "-match", "lock:k"); strings.Contains(text, " lock:k ") {
 		t.Errorf("want one lock: %s", text)
 	}
 }
 
 func TestInitAndDoctorReadPrefixFromEnvironment(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	t.Setenv(cli.NodesEnv, patientNodes(urls...))
 	t.Setenv(cli.PrefixEnv, "lock:")
 	const heading = `prefix "lock:" from REDLOCK_PREFIX`
@@ -61,10 +62,10 @@ func TestInitAndDoctorReadPrefixFromEnvironment(t *testing.T) {
 }
 
 func TestCommandsWarnOfPrefixAndUseItUnchanged(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	t.Setenv(cli.NodesEnv, patientNodes(urls[0]))
 	t.Setenv(cli.PrefixEnv, "lock:\r")
-	clitest.SetKey(t, clients[0], "lock:\rk", mine, time.Hour)
+	redisproc.SetKey(t, clients[0], "lock:\rk", mine, time.Hour)
 	const warning = `prog: warning: prefix "lock:\r" from REDLOCK_PREFIX`
 	for line, want := range map[string]string{
 		"doctor -best-effort -json -": `"prefix": "lock:\r"`,

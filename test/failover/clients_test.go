@@ -40,7 +40,7 @@ func universalClients(plain *redisproc.Server, g sentinelGroup, c cluster) map[s
 // counts goroutines.
 func TestHealthyDeployments(t *testing.T) {
 	skipIfShort(t)
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	ctx := testContext(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: 15 * time.Second})
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(10)})

@@ -3,10 +3,7 @@ package failover
 import (
 	"context"
 	"flag"
-	"fmt"
 	"os"
-	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -35,33 +32,6 @@ type discardLogger struct{}
 
 func (discardLogger) Printf(context.Context, string, ...any) {}
 
-// serverIsOutdated reports whether the server is too old to fail over safely.
-var serverIsOutdated = sync.OnceValues(func() (bool, error) {
-	program, err := redisproc.Find()
-	if err != nil {
-		return false, err
-	}
-	out, err := exec.Command(program, "--version").Output()
-	if err != nil {
-		return false, err
-	}
-	_, text, _ := strings.Cut(string(out), " v=")
-	v := make([]int, 3)
-	_, err = fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2])
-	return slices.Compare(v, []int{6, 2, 7}) < 0, err
-})
-
-// requireFailover skips t unless there is a server that can fail over safely.
-func requireFailover(t testing.TB) {
-	t.Helper()
-	redisproc.Require(t)
-	outdated, err := serverIsOutdated()
-	must(t, err)
-	if outdated {
-		t.Skip("needs Redis 6.2.7 or later")
-	}
-}
-
 func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -73,7 +43,7 @@ func skipIfShort(t *testing.T) {
 func scenario(t *testing.T) context.Context {
 	t.Helper()
 	skipIfShort(t)
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	t.Parallel()
 	return testContext(t)
 }

@@ -131,10 +131,7 @@ func testMistakes(ctx context.Context, t *testing.T, plain *redisproc.Server, g 
 
 func TestOutdatedServerIsRefused(t *testing.T) {
 	skipIfShort(t)
-	redisproc.Require(t)
-	outdated, err := serverIsOutdated()
-	must(t, err)
-	if !outdated {
+	if !redisproc.IsBefore(t, 6, 2, 7) {
 		t.Skip("needs a server older than Redis 6.2.7")
 	}
 	ctx := testContext(t)

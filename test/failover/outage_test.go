@@ -32,7 +32,7 @@ type outageStarter func(ctx context.Context, t testing.TB, f fault) outageSetup
 // for which a key was not granted, and the number of renewed leases that were lost. The
 // faults of a deployment run at the same time, each on its own servers. Use -benchtime 1x.
 func BenchmarkOutage(b *testing.B) {
-	requireFailover(b)
+	redisproc.RequireStrict(b)
 	for _, d := range []struct {
 		name   string
 		faults []fault

@@ -19,7 +19,7 @@ import (
 )
 
 func TestSentinelMasterKilled(t *testing.T) {
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	t.Parallel()
 	ctx := testContext(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: anyLag})

@@ -200,7 +200,7 @@ func TestShardsOnOneMasterLockAndNameFromClient(t *testing.T) {
 // This test is not parallel, because moving thousands of slots keeps the machine busy.
 func TestRebalanceKeepsShardsApart(t *testing.T) {
 	skipIfShort(t)
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 4, Empty: 1, Replicas: -1, NodeTimeout: never})

@@ -61,7 +61,7 @@ func (c shardedCluster) nextMaster(s *redisproc.Server) *redisproc.Server {
 // under the race detector.
 func TestShardsLockThroughFaults(t *testing.T) {
 	skipIfShort(t)
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	slots := make(chan struct{}, 2)
 	var running sync.WaitGroup
 	for _, size := range []int{5, 3} {

@@ -19,7 +19,7 @@ import (
 
 // The subtests share a cluster that never fails.
 func TestHealthyShards(t *testing.T) {
-	requireFailover(t)
+	redisproc.RequireStrict(t)
 	t.Parallel()
 	ctx := testContext(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{TLS: true, NodeTimeout: 15 * time.Second})

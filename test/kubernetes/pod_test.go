@@ -48,7 +48,7 @@ func newPod(t *testing.T) *pod {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if version, _ := exec.Command(server, "--version").Output(); strings.Contains(string(version), " v=6.") {
+	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7") // for the manifest's configuration
 	}
 	cli := strings.TrimSuffix(server, "server") + "cli"

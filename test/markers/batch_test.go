@@ -119,7 +119,7 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 				slow(t)
 			}
 			t.Parallel()
-			if redisproc.MajorVersion(t) < 7 { // SET cannot yet combine NX and GET
+			if redisproc.IsBefore(t, 7) { // SET cannot yet combine NX and GET
 				shape.commands = strings.ReplaceAll(shape.commands, "set", "set get")
 			}
 			servers, n := startServers(t, 2), len(strings.Fields(shape.commands))
@@ -309,7 +309,7 @@ func TestPTTLErrorRevokesGrants(t *testing.T) {
 // NOREPLICAS may mean that another server has become the master.
 func TestNoReplicasEndsConnection(t *testing.T) {
 	parallel(t)
-	skipIfOutdated(t)
+	redisproc.RequireStrict(t)
 	for _, call := range []string{"acquire", "fenced acquire", "extend", "release"} {
 		t.Run(call, func(t *testing.T) {
 			t.Parallel()

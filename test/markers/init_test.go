@@ -192,7 +192,7 @@ func TestConcurrentInitsWriteOnce(t *testing.T) {
 
 func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
 	parallel(t)
-	skipIfOutdated(t)
+	redisproc.RequireStrict(t)
 	servers := startServers(t, 3)
 	servers[2].Do("config", "set", "min-replicas-to-write", 1)
 	wantError(t, redlock.Init(t.Context(), nodesOf(servers...), long), servers[2].Addr(), "NOREPLICAS", "restore the node's replicas")

@@ -77,7 +77,7 @@ func (k kind) connectFirst(t *testing.T, s *server, cfg redlock.Config) *client 
 
 // startLoneMember starts a Cluster of one member.
 func startLoneMember(t *testing.T) *server {
-	skipIfOutdated(t)
+	redisproc.RequireStrict(t)
 	s := startServer(t, redisproc.ClusterModeOptions(t))
 	addSlots := []any{"cluster", "addslots"}
 	for slot := range keyname.SlotCount {

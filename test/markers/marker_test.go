@@ -188,7 +188,7 @@ func TestAuditWritesNothing(t *testing.T) {
 }
 
 func TestOldServerIsRefusedOnlyWithStrictOrReplicas(t *testing.T) {
-	if !serverBefore(t, 6, 2, 7) {
+	if !redisproc.IsBefore(t, 6, 2, 7) {
 		t.Skip("needs a server older than Redis 6.2.7")
 	}
 	s, strict := startServer(t, redisproc.Options{}), long

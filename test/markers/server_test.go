@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,44 +41,11 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// serverVersion returns the major, minor and patch version of the server program.
-var serverVersion = sync.OnceValues(func() ([]int, error) {
-	program, err := redisproc.Find()
-	if err != nil {
-		return nil, err
-	}
-	out, err := exec.Command(program, "--version").Output()
-	if err != nil {
-		return nil, err
-	}
-	_, text, _ := strings.Cut(string(out), " v=")
-	v := make([]int, 3)
-	_, err = fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2])
-	return v, err
-})
-
-// serverBefore reports whether the server program is older than the given version.
-func serverBefore(t *testing.T, version ...int) bool {
-	t.Helper()
-	redisproc.Require(t)
-	v, err := serverVersion()
-	check(t, err)
-	return slices.Compare(v, version) < 0
-}
-
 // parallel marks t as parallel, or skips it if there is no server.
 func parallel(t *testing.T) {
 	t.Helper()
 	redisproc.Require(t)
 	t.Parallel()
-}
-
-// skipIfOutdated skips t if the server is too old for a Cluster or min-replicas-to-write.
-func skipIfOutdated(t *testing.T) {
-	t.Helper()
-	if serverBefore(t, 6, 2, 7) {
-		t.Skip("needs Redis 6.2.7 or later")
-	}
 }
 
 func slow(t *testing.T) {

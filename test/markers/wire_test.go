@@ -153,7 +153,7 @@ pttl quorumlock:marker
 // The marker costs one PTTL in each batch that can grant.
 func TestCommandsSent(t *testing.T) {
 	parallel(t)
-	if serverBefore(t, 7, 0, 0) {
+	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7") // on older servers, an acquire takes two commands
 	}
 	for name, idle := range map[string]bool{"audit": false, "idle": true} {

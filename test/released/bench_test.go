@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
@@ -46,7 +45,7 @@ func TestBenchKeepsExitStatuses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	r := newExecutable(t, build(t, benchDir))
 	t.Run("run and compare", func(t *testing.T) {
 		for _, line := range []string{"run -n 20 -c 2 -ttl 30s", "compare -quick -modes uncontended -with quorumlock -c 1 -d 2s"} {
@@ -109,9 +108,9 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			args := strings.Fields(command)
 			switch name {
 			case "flush":
-				clitest.RequireStrict(t)
+				redisproc.RequireStrict(t)
 			case "init":
-				clitest.RequireStrict(t)
+				redisproc.RequireStrict(t)
 				fallthrough
 			case "doctor":
 				args = append(args, strings.Join(startNodes(t, 3), ","))

@@ -13,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -346,7 +345,7 @@ func TestStoredKeysWithBracesKeepCountersAndQueues(t *testing.T) {
 }
 
 func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	forEachStored(t, "shards", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		// A shard trusts only a marker of its own server process.
@@ -363,14 +362,14 @@ func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
 }
 
 func TestStoredShardMarkersStopPlainClients(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	forEachStored(t, "shards", func(t *testing.T, _ past.Format, urls []string) {
 		checkRefused(t, dial(t, urls, scene.LockConfig("current")), "cluster clients use this Cluster")
 	})
 }
 
 func TestStoredClaimStopsOnlyClusterClients(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	forEachStored(t, "claim", func(t *testing.T, _ past.Format, urls []string) {
 		cfg := scene.LockConfig("current")
 		shards := scene.ShardURL(strings.TrimPrefix(urls[0], "redis://"))

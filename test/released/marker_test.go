@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
@@ -43,7 +42,7 @@ func TestMarkerKeepsItsFormat(t *testing.T) {
 
 // Cluster clients of every version must find a plain client's claim in their marker keys.
 func TestClaimKeepsItsFormat(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	claimedKeys := func(url string) (keys []string) {
 		client := newClient(t, url)
 		for _, key := range client.Keys(t.Context(), "*").Val() {

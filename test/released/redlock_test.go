@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
 	"github.com/quorumlock/quorumlock/test/released/scene"
@@ -47,7 +47,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 		"admin": testAdminStatuses, "interrupts": testAdminInterrupts, "json": testRedlockFields,
 	} {
 		t.Run(name, func(t *testing.T) {
-			clitest.RequireStrict(t)
+			redisproc.RequireStrict(t)
 			test(t, r)
 		})
 	}
@@ -143,7 +143,7 @@ func testExecPrefix(t *testing.T, r executable) {
 	urls := mark(t, startNodes(t, 1), "", "p:", "q:")
 	r = r.on(urls...).withPrefix("p:")
 	node := newClient(t, urls[0])
-	clitest.SetKey(t, node, "p:job", "another client's token", time.Hour)
+	redisproc.SetKey(t, node, "p:job", "another client's token", time.Hour)
 	r.check(t, 75, "exec -durable job -- sh -c", mustNotRun)
 	// The flag overrides REDLOCK_PREFIX, even if it is empty.
 	r.check(t, 0, "exec -durable -wait 1m -prefix q: job -- true")
@@ -220,7 +220,7 @@ func testAdminStatuses(t *testing.T, r executable) {
 	all.check(t, 1, "free "+scene.Locked) // declined by the end of the input
 	all.check(t, 1, "free -yes quorumlock:marker")
 	for _, url := range urls {
-		clitest.SetKey(t, newClient(t, url), "data", "not a token", time.Hour)
+		redisproc.SetKey(t, newClient(t, url), "data", "not a token", time.Hour)
 	}
 	all.check(t, 1, "free -yes data")
 	minority.check(t, 1, "free -yes "+scene.Plain) // possibly still held
@@ -252,7 +252,7 @@ func testAdminInterrupts(t *testing.T, r executable) {
 func testRedlockFields(t *testing.T, r executable) {
 	const doctor = "doctor -strict -fair -fenced -max-ttl 1h -ttl 1m -node-timeout 15s -prefix "
 	urls := startNodes(t, 3)
-	clitest.SetKey(t, newClient(t, urls[0]), "data", "not a token", 0)
+	redisproc.SetKey(t, newClient(t, urls[0]), "data", "not a token", 0)
 	check := func(name, line string, nodes ...string) {
 		t.Helper()
 		checkFields(t, r.on(nodes...).command(guarded(t), line, "-json", "-"), "redlock", name, *redlockRecord)

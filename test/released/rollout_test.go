@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/test/released/past"
@@ -55,7 +54,7 @@ func TestRolloutAndRollbackKeepOneHolder(t *testing.T) {
 
 // On a Cluster of one member, plain and cluster clients name their locks differently.
 func TestMixedVersionsAdmitOneKindOfClient(t *testing.T) {
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	current, released := buildVersions(t)
 	t.Run("current plain client first", func(t *testing.T) {
 		addr := startCluster(t)

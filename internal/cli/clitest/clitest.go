@@ -3,21 +3,15 @@ package clitest
 
 import (
 	"bytes"
-	"context"
 	"flag"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // Program runs a command-line program in the test's process.
@@ -62,47 +56,6 @@ func Golden(t *testing.T, name string, got []byte) {
 	}
 	if !bytes.Equal(got, want) {
 		t.Errorf("%s differs; got:\n%s", file, got)
-	}
-}
-
-// StartRedis starts three real servers and returns their clients and URLs.
-func StartRedis(t *testing.T) (clients []*redis.Client, urls []string) {
-	t.Helper()
-	redisproc.Require(t)
-	for range 3 {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := redis.NewClient(&redis.Options{Addr: s.Addr()})
-		t.Cleanup(func() { c.Close(); s.Close() })
-		clients, urls = append(clients, c), append(urls, "redis://"+s.Addr())
-	}
-	return clients, urls
-}
-
-// RequireStrict skips the test if the server executable is too old for Config.Strict, and so for
-// Sentinel and Cluster. If there is none, it skips or fails the test, as [redisproc.Require] does.
-func RequireStrict(t *testing.T) {
-	t.Helper()
-	redisproc.Require(t)
-	program, _ := redisproc.Find()
-	out, err := exec.CommandContext(t.Context(), program, "--version").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(out), " v=")
-	v := make([]int, 3)
-	if n, _ := fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2]); n == 3 && slices.Compare(v, []int{6, 2, 7}) < 0 {
-		t.Skip("Config.Strict needs Redis 6.2.7 or later")
-	}
-}
-
-// SetKey sets key to value, or fails the test. A ttl of zero means no expiry.
-func SetKey(t *testing.T, c *redis.Client, key, value string, ttl time.Duration) {
-	t.Helper()
-	if err := c.Set(context.Background(), key, value, ttl).Err(); err != nil {
-		t.Fatal(err)
 	}
 }
 

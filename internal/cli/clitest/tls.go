@@ -42,7 +42,7 @@ func ForEachTLSKind(t *testing.T, f func(t *testing.T, kind string)) {
 // StartTLS starts a "server", "sentinel" or "cluster" node that requires no client certificates.
 func StartTLS(t *testing.T, kind string) TLSNode {
 	t.Helper()
-	RequireStrict(t)
+	redisproc.RequireStrict(t)
 	const query = "?dial_timeout=1m" // allows for a busy machine
 	var n TLSNode
 	if kind == "cluster" {

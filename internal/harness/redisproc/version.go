@@ -1,9 +1,10 @@
 package redisproc
 
 import (
+	"fmt"
 	"net"
 	"os/exec"
-	"strconv"
+	"slices"
 	"strings"
 )
 
@@ -19,36 +20,51 @@ func FreePort(host string) (port string, ok bool) {
 	return port, err == nil
 }
 
-// MajorVersion returns the major version of the server binary that tests use.
-// It returns 7 for Valkey, which is compatible with Redis 7.2.
-func MajorVersion(tb TB) int {
-	tb.Helper()
-	Require(tb)
-	binary, err := Find()
-	if err != nil {
-		tb.Fatalf("%v", err)
-	}
+// readVersion returns the major, minor and patch version of a server executable. For Valkey,
+// it returns that of the Redis with which Valkey is compatible.
+func readVersion(binary string) ([]int, error) {
 	out, err := exec.Command(binary, "--version").Output() // Redis server v=6.0.16 sha=…
 	if err != nil {
-		tb.Fatalf("%v", err)
+		return nil, fmt.Errorf("%s --version: %w", binary, err)
 	}
 	if !strings.HasPrefix(string(out), "Redis") {
-		return 7
+		return []int{7, 2, 4}, nil
 	}
-	_, version, _ := strings.Cut(string(out), "v=")
-	major, _, _ := strings.Cut(version, ".")
-	n, err := strconv.Atoi(major)
+	_, text, _ := strings.Cut(string(out), " v=")
+	v := make([]int, 3)
+	if _, err := fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2]); err != nil {
+		return nil, fmt.Errorf("cannot parse the version of %s: %s", binary, out)
+	}
+	return v, nil
+}
+
+// IsBefore calls [Require], and reports whether the server is older than the given version of
+// Redis, such as 7 or 6, 2, 7. Valkey counts as Redis 7.2.
+func IsBefore(tb TB, version ...int) bool {
+	tb.Helper()
+	Require(tb)
+	binary, _ := Find()
+	found, err := readVersion(binary)
 	if err != nil {
-		tb.Fatalf("cannot parse the version of %s: %s", binary, out)
+		tb.Fatalf("%v", err)
 	}
-	return n
+	return slices.Compare(found, version) < 0
+}
+
+// RequireStrict is like [Require], but also skips the test if the server is too old for
+// Config.Strict, and so for Sentinel and Cluster.
+func RequireStrict(tb TB) {
+	tb.Helper()
+	if IsBefore(tb, 6, 2, 7) {
+		tb.Skipf("needs Redis 6.2.7 or later")
+	}
 }
 
 // ClusterModeOptions returns options for a server in cluster mode. From Redis 7, the
 // setting cluster-port names the port of its bus.
 func ClusterModeOptions(tb TB) Options {
 	tb.Helper()
-	if MajorVersion(tb) < 7 {
+	if IsBefore(tb, 7) {
 		return Options{Cluster: true}
 	}
 	port, ok := FreePort("127.0.0.1")

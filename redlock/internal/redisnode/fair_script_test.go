@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
@@ -43,7 +42,7 @@ const twinFlag = "flag"
 func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 	redisproc.RequireClock(t)
 	o := redisproc.Options{SkewedClock: true}
-	if redisproc.MajorVersion(t) >= 7 {
+	if !redisproc.IsBefore(t, 7) {
 		o.Args = []string{"--enable-debug-command", "local"}
 	}
 	s := startServer(t, o)
@@ -225,7 +224,7 @@ func TestFairScriptMatchesModel(t *testing.T) {
 }
 
 func TestFairScriptNamesQueuesLikeClient(t *testing.T) {
-	clients, _ := clitest.StartRedis(t)
+	clients, _ := redisproc.StartRedis(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	keys := []string{strings.Repeat("{", 1024)}
 	for range 2000 {

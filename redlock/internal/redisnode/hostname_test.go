@@ -37,7 +37,7 @@ func slow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	if redisproc.MajorVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7")
 	}
 }

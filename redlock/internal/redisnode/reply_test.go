@@ -220,7 +220,7 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 	t.Parallel()
 	writes := []node.OpKind{node.OpAcquire, node.OpExtend, node.OpRelease}
 	scripted := writes
-	if redisproc.MajorVersion(t) < 7 {
+	if redisproc.IsBefore(t, 7) {
 		scripted = writes[:1] // before Redis 7, scripts ignore min-replicas-to-write
 	}
 	for name, test := range map[string]struct {
@@ -416,7 +416,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			extends: true,
 		},
 	} {
-		if test.minVersion > redisproc.MajorVersion(t) {
+		if redisproc.IsBefore(t, test.minVersion) {
 			continue // older versions run the script anyway
 		}
 		t.Run(name, func(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -60,9 +60,9 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 }
 
 func TestDeletionOnReplicaFailsOnlyIfKeyIsLeft(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
-	clitest.SetKey(t, clients[0], "left:"+keyname.Marker, "1", 0)
-	clitest.SetKey(t, clients[0], keyname.Counter("left:k"), "1", 0)
+	clients, urls := redisproc.StartRedis(t)
+	redisproc.SetKey(t, clients[0], "left:"+keyname.Marker, "1", 0)
+	redisproc.SetKey(t, clients[0], keyname.Counter("left:k"), "1", 0)
 	if err := clients[0].Do(t.Context(), "replicaof", "127.0.0.1", clients[0].ConfigGet(t.Context(), "port").Val()["port"]).Err(); err != nil {
 		t.Fatal(err)
 	}

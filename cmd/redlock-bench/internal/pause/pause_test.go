@@ -9,7 +9,6 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -51,7 +50,7 @@ func TestLibrariesLockAgainAfterEachEvent(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	short := times{ttl: time.Second, maxTTL: 3 * time.Second, spacing: 200 * time.Millisecond}
 	// The events mostly wait, so t.Parallel would allow too few at a time.
 	var all sync.WaitGroup

@@ -25,7 +25,7 @@ func TestCommandsSufficeForHandover(t *testing.T) {
 	for _, l := range []Library{redsyncLibrary, redsyncFailFastLibrary, redislockLibrary, rueidisLibrary} {
 		t.Run(l.Name, func(t *testing.T) {
 			s, site := restrictedSite(t, l)
-			if l.Name == rueidisLibrary.Name && redisproc.MajorVersion(t) < 7 {
+			if l.Name == rueidisLibrary.Name && redisproc.IsBefore(t, 7) {
 				t.Skip("needs Redis 7") // rueidislock uses SET PXAT
 			}
 			holder, waiter := open(t, l, site), open(t, l, site)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -42,7 +41,7 @@ func TestBestEffortRunIsReported(t *testing.T) {
 
 func TestBestEffortRunUsesNewEvictingAndUnidentifiedNodes(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for i, command := range [][]any{
 		{"config", "set", "maxmemory-policy", "volatile-lru"}, {"acl", "setuser", "default", "-info"},
 	} {

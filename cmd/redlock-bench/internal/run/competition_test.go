@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -57,7 +57,7 @@ func (s competitorSpy) TryAcquire(ctx context.Context, key string) (peer.Lease, 
 }
 
 func TestCompetitionKeepsCountsAndLeavesNoKey(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	s, text := testSession(t, strings.Join(urls, ","), "-fair", "-fenced", "-durable")
 	r := runCompetition(t, s)
 	want := fmt.Sprintf("no lock left on 3 of 3 nodes\n  3 clients then competed for %d leases, and excluded each other\n", r.Competition.Holds)
@@ -102,7 +102,7 @@ func TestFencingTokensOutOfOrderBetweenClientsFailTheRun(t *testing.T) {
 
 // Without NX, SET with GET still reports the holder, but leaves the loser's token behind.
 func TestCompetitorsLeakFailsTheRunOnlyOnMajority(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, copies := range []int{1, 2} {
 		s, text := testSession(t, strings.Join(urls, ","), "-durable")
 		all := &peertest.FakeLocker{}
@@ -127,7 +127,7 @@ func TestCompetitorsLeakFailsTheRunOnlyOnMajority(t *testing.T) {
 }
 
 func TestCompetitionNamesNodeThatItCannotClean(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	s, text := testSession(t, strings.Join(urls, ","), "-fenced", "-durable")
 	opened := 0
 	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
@@ -145,7 +145,7 @@ func TestCompetitionNamesNodeThatItCannotClean(t *testing.T) {
 }
 
 func TestCompetitionNeedsNoCleanupOnNodeThatRejectsWrites(t *testing.T) {
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	if err := clients[0].ConfigSet(t.Context(), "min-replicas-to-write", "1").Err(); err != nil {
 		t.Fatal(err)
 	}

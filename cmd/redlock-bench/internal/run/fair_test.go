@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -15,8 +14,8 @@ func TestFairRunIsCleanAndDeletesItsKeys(t *testing.T) {
 	const basic = "on >secret ~redlock-bench:* +set +get +mget +del +pttl +pexpire +eval +evalsha +info +client +exists +time +scan +unlink"
 	for name, rules := range map[string]string{"polling": basic, "notified": basic + " +publish +subscribe &quorumlock:*"} {
 		t.Run(name, func(t *testing.T) {
-			clitest.RequireStrict(t) // older servers have no channel rules
-			clients, urls := clitest.StartRedis(t)
+			redisproc.RequireStrict(t) // older servers have no channel rules
+			clients, urls := redisproc.StartRedis(t)
 			for i, c := range clients {
 				if err := c.ACLSetUser(t.Context(), "locker", strings.Fields(rules)...).Err(); err != nil {
 					t.Fatal(err)

@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -106,7 +105,7 @@ func TestFlushRefusesNodesWithOtherKeys(t *testing.T) {
 	d.start = func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) {
 		c, err := cluster.Start(ctx, set, onDisk)
 		if err == nil {
-			clitest.SetKey(t, c.Nodes[0].Admin.Client, "data", "v", 0)
+			redisproc.SetKey(t, c.Nodes[0].Admin.Client, "data", "v", 0)
 		}
 		return c, err
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestRunReportsCPUOfServersThatShowIt(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	if err := clients[1].Do(t.Context(), "acl", "setuser", "default", "-info").Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestRunReportsCPUOfServersThatShowIt(t *testing.T) {
 
 func TestCPUOfReplacedServerIsUnknown(t *testing.T) {
 	t.Parallel()
-	_, urls := clitest.StartRedis(t)
+	_, urls := redisproc.StartRedis(t)
 	on := testbed{Cluster: &cluster.Cluster{URLs: urls[:2]}}
 	on.checked.Nodes = make([]cluster.NodeState, 2)
 	before := on.readCPU(t.Context())

@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -30,7 +29,7 @@ func wantMarkers(t *testing.T, want int, clients ...*redis.Client) {
 
 func TestRunMarksNodesAndDeletesMarkers(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	injected := errors.New("injected failure")
 	for _, ending := range []error{nil, injected, context.Canceled} {
 		s, text := testSession(t, strings.Join(urls, ","))
@@ -65,7 +64,7 @@ func TestRunMarksTheReachableNodes(t *testing.T) {
 			if name == "hung" && testing.Short() {
 				t.Skip("slow")
 			}
-			clients, urls := clitest.StartRedis(t)
+			clients, urls := redisproc.StartRedis(t)
 			down := redisproc.StartForTest(t, redisproc.Options{})
 			if err := fault(down.Server); err != nil {
 				t.Fatal(err)
@@ -83,7 +82,7 @@ func TestRunMarksTheReachableNodes(t *testing.T) {
 // A locker marks a node that returns during the run.
 func TestRunDeletesMarkerOfLateNode(t *testing.T) {
 	t.Parallel()
-	_, urls := clitest.StartRedis(t)
+	_, urls := redisproc.StartRedis(t)
 	late := redisproc.StartForTest(t, redisproc.Options{})
 	if err := late.Kill(); err != nil {
 		t.Fatal(err)
@@ -111,7 +110,7 @@ func TestRunDeletesMarkerOfLateNode(t *testing.T) {
 
 func TestRunReportsMarkerThatItCannotDelete(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	s, text := testSession(t, urls[0])
 	s.load = func(ctx context.Context, _ testbed, _ *recording, _ *report) error {
 		return clients[0].Do(ctx, "acl", "setuser", "default", "-del").Err()
@@ -125,7 +124,7 @@ func TestRunReportsMarkerThatItCannotDelete(t *testing.T) {
 // Only a list with shards has a prefix without a hash tag, for which a plain client claims keys.
 func TestRunDeletesMarkersOfShardsAndClaims(t *testing.T) {
 	t.Parallel()
-	clitest.RequireStrict(t)
+	redisproc.RequireStrict(t)
 	var clients []*redis.Client
 	for range 2 {
 		g, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Shards: 1, Replicas: -1, NodeTimeout: time.Minute})
@@ -158,7 +157,7 @@ func TestRunDeletesMarkersOfShardsAndClaims(t *testing.T) {
 
 func TestRunFailsAtOnceOnEvictingMajority(t *testing.T) {
 	t.Parallel()
-	clients, urls := clitest.StartRedis(t)
+	clients, urls := redisproc.StartRedis(t)
 	for _, c := range clients[:2] {
 		c.ConfigSet(t.Context(), "maxmemory", "1gb")
 		c.ConfigSet(t.Context(), "maxmemory-policy", "allkeys-lru")

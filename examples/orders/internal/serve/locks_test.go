@@ -115,17 +115,7 @@ func requireFailoverServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	redisproc.Require(t)
-	s, err := redisproc.Start(t.Context(), redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
-	defer admin.Close()
-	if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.0.") {
-		t.Skip("Sentinel and Cluster need Redis 6.2.7 or later")
-	}
+	redisproc.RequireStrict(t)
 }
 
 // testFailover runs two instances that require their locks on the group at url. It
