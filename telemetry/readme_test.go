@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/redlocktest"
 	"github.com/quorumlock/quorumlock/telemetry"
 )
@@ -143,13 +144,7 @@ func TestAlerts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("promtool is required here: %v", err)
-		}
-		t.Skip("no Prometheus: install it, with promtool")
-	}
+	promtool := proc.RequireProgram(t, "promtool")
 	run := func(args ...string) {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)

@@ -10,16 +10,14 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 	version, _ := exec.Command("timeout", "--version").Output()
 	before91 := regexp.MustCompile(`coreutils\) (8\.|9\.0\b)`)
 	if !strings.Contains(string(version), "GNU") {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("needs GNU timeout")
-		}
-		t.Skip("needs GNU timeout")
+		proc.Require(t, "GNU timeout", exec.ErrNotFound)
 	}
 	page, err := os.ReadFile("../../docs/jobs.md")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -25,12 +26,7 @@ func installWine(t *testing.T) *wine {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	if _, err := exec.LookPath("wine"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("no Wine: apt install wine")
-	}
+	proc.RequireProgram(t, "wine")
 	redisproc.Require(t)
 
 	dir := t.TempDir()

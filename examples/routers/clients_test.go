@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httptrace"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // failOnce returns a handler that passes the first POST to fault, and answers others with 201.
@@ -92,9 +92,7 @@ func postWithCurl(flags ...string) client {
 		if testing.Short() {
 			t.Skip("slow: curl waits for a second before each retry")
 		}
-		if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") != "true" {
-			t.Skip(err)
-		}
+		proc.RequireProgram(t, "curl")
 		args := []string{
 			"--disable", "--noproxy", "*", "--retry", "100", "--retry-delay", "1", "--max-time", fmt.Sprint(timeout.Seconds()),
 			"--output", t.TempDir() + "/body", "--write-out", "%{http_code}", "--header", "Idempotency-Key: a", "--data", "book", server.URL,

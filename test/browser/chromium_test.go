@@ -3,12 +3,12 @@ package browser
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 const waitTimeout = time.Minute
@@ -28,11 +28,7 @@ func startChromium(t *testing.T) tabPool {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	program, err := exec.LookPath("chromium")
-	if err != nil && os.Getenv("CI") != "true" {
-		t.Skip("no Chromium: apt install chromium")
-	}
-	must(t, err)
+	program := proc.RequireProgram(t, "chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.NoSandbox,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.WSURLReadTimeout(waitTimeout))
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"os"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
@@ -32,14 +31,4 @@ func (b backend) cluster(t *testing.T, ctx context.Context, durable bool) (five 
 	t.Helper()
 	five = startAll(t, ctx, b.nodes, []bool{durable, durable, durable, durable, durable})
 	return five, startAll(t, ctx, b.resource, []bool{false})[0]
-}
-
-// skipOrFail skips a test that lacks a prerequisite. In CI, where all
-// prerequisites must be present, it fails the test instead.
-func skipOrFail(t *testing.T, format string, args ...any) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		t.Fatalf(format, args...)
-	}
-	t.Skipf(format, args...)
 }

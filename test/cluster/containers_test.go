@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // The container tests use defaultImages, which "make images" builds, unless the
@@ -28,7 +29,7 @@ func engine(t *testing.T) *nodes.Engine {
 	defer cancel()
 	e, err := nodes.NewEngine(ctx)
 	if err != nil {
-		skipOrFail(t, "no Docker: %v", err)
+		proc.Require(t, "Docker", err)
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -47,7 +48,7 @@ func images(t *testing.T, e *nodes.Engine) []string {
 	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), defaultImages))
 	for _, name := range names {
 		if err := e.Has(t.Context(), name); err != nil {
-			skipOrFail(t, "no Redis image: %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
+			proc.Require(t, "Redis image", fmt.Errorf("%s not found (run `make images` or set %s): %w", name, imagesVariable, err))
 		}
 	}
 	return names
@@ -93,12 +94,12 @@ func compose(t *testing.T) []backend {
 func requireCompose(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("docker-compose"); err != nil && exec.Command("docker", "compose", "version").Run() != nil {
-		skipOrFail(t, "Docker Compose is not installed")
+		proc.Require(t, "Docker Compose", exec.ErrNotFound)
 	}
 	for i := range nodes.ComposeNodes {
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7101+i))
 		if err != nil {
-			skipOrFail(t, "the ports of %s are not free: %v", nodes.ComposeFile, err)
+			proc.Require(t, "free ports for "+nodes.ComposeFile, err)
 		}
 		l.Close()
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -101,14 +101,10 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	c.check(t, "locks", cli.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
 }
 
-// manageCluster runs redis-cli --cluster. If redis-cli is not installed, the test
-// fails in CI and is skipped elsewhere.
+// manageCluster runs redis-cli --cluster.
 func manageCluster(ctx context.Context, t *testing.T, args ...string) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, "redis-cli", append([]string{"--cluster"}, args...)...).CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) && os.Getenv("CI") != "true" {
-		t.Skip("needs redis-cli")
-	}
+	out, err := exec.CommandContext(ctx, proc.RequireProgram(t, "redis-cli"), append([]string{"--cluster"}, args...)...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("redis-cli: %v\n%s", err, out)
 	}

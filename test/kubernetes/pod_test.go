@@ -51,14 +51,8 @@ func newPod(t *testing.T) *pod {
 	if redisproc.IsBefore(t, 7) {
 		t.Skip("needs Redis 7") // for the manifest's configuration
 	}
-	cli := strings.TrimSuffix(server, "server") + "cli"
-	for _, program := range []string{"sh", cli} {
-		if _, err := exec.LookPath(program); err != nil && os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		} else if err != nil {
-			t.Skip(err)
-		}
-	}
+	cli := proc.RequireProgram(t, strings.TrimSuffix(server, "server")+"cli")
+	proc.RequireProgram(t, "sh")
 	port, err := proc.ReservePort()
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // fromHost builds a Docker image from the host's Debian PostgreSQL packages. It
@@ -37,12 +38,7 @@ func TestDatabaseInDocker(t *testing.T) {
 		t.Skip("slow")
 	}
 	pgproc.Require(t) // the image is built from the local installation
-	if err := exec.CommandContext(t.Context(), "docker", "info").Run(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("Docker is required here: %v", err)
-		}
-		t.Skipf("no Docker: %v", err)
-	}
+	proc.Require(t, "Docker", exec.CommandContext(t.Context(), "docker", "info").Run())
 	const name = "quorumlock-test/orders-postgres"
 	if out, err := exec.CommandContext(t.Context(), "sh", "-c", fromHost, "sh", name).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

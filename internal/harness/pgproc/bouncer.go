@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
@@ -28,17 +27,11 @@ func FindBouncer() (string, error) {
 }
 
 // RequireBouncer is like [Require] but also requires PgBouncer.
-func RequireBouncer(tb testing.TB) {
+func RequireBouncer(tb proc.TB) {
 	tb.Helper()
 	Require(tb)
 	_, err := FindBouncer()
-	switch {
-	case err == nil:
-	case os.Getenv("CI") == "true":
-		tb.Fatalf("PgBouncer is required in CI: %v", err)
-	default:
-		tb.Skipf("no PgBouncer: %v", err)
-	}
+	proc.Require(tb, "PgBouncer", err)
 }
 
 // Pool starts PgBouncer in front of s with the given pool mode: "session",

@@ -3,12 +3,13 @@ package pgproc
 import (
 	"cmp"
 	"errors"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // installPatterns lists install locations of initdb that are usually not in PATH:
@@ -54,24 +55,10 @@ func version(path string) int {
 	return v
 }
 
-// TB is the subset of testing.TB that [Require] uses. It avoids linking package
-// testing into programs that import this package.
-type TB interface {
-	Helper()
-	Skipf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
-
 // Require skips the test if PostgreSQL is not installed. If the environment
 // variable CI is "true", it fails the test instead.
-func Require(tb TB) {
+func Require(tb proc.TB) {
 	tb.Helper()
 	_, err := Find()
-	switch {
-	case err == nil:
-	case os.Getenv("CI") == "true":
-		tb.Fatalf("PostgreSQL is required in CI: %v", err)
-	default:
-		tb.Skipf("no PostgreSQL: %v", err)
-	}
+	proc.Require(tb, "PostgreSQL", err)
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // StartRedis starts three servers until the test ends, and returns their clients and URLs.
@@ -20,7 +22,7 @@ func StartRedis(t T) (clients []*redis.Client, urls []string) {
 }
 
 // SetKey sets key to value, or fails the test. A ttl of zero means no expiry.
-func SetKey(tb TB, c *redis.Client, key, value string, ttl time.Duration) {
+func SetKey(tb proc.TB, c *redis.Client, key, value string, ttl time.Duration) {
 	tb.Helper()
 	if err := c.Set(context.Background(), key, value, ttl).Err(); err != nil {
 		tb.Fatalf("%v", err)

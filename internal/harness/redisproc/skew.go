@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // StepClock moves the server's wall clock forward, or backward if by is
@@ -52,16 +54,13 @@ func (s *Server) setClock(change func(now *setting)) error {
 
 // RequireClock skips the test if [Options.SkewedClock] is unavailable. On Linux,
 // it fails the test instead if the environment variable CI is "true".
-func RequireClock(tb TB) {
+func RequireClock(tb proc.TB) {
 	tb.Helper()
 	_, err := shim()
-	switch {
-	case err == nil:
-	case os.Getenv("CI") == "true" && runtime.GOOS == "linux":
-		tb.Fatalf("clock skew support is required in CI: %v", err)
-	default:
-		tb.Skipf("clock skew is unavailable: %v", err)
+	if err != nil && runtime.GOOS != "linux" {
+		tb.Skipf("no clock skew: %v", err)
 	}
+	proc.Require(tb, "clock skew", err)
 }
 
 //go:embed clockshim.c

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // T is the subset of testing.TB that a [TestServer] uses.
 type T interface {
-	TB
+	proc.TB
 	Errorf(format string, args ...any)
 	Cleanup(func())
 	Context() context.Context

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // FreePort returns a currently unused TCP port on host. It does not reserve the
@@ -40,7 +42,7 @@ func readVersion(binary string) ([]int, error) {
 
 // IsBefore calls [Require], and reports whether the server is older than the given version of
 // Redis, such as 7 or 6, 2, 7. Valkey counts as Redis 7.2.
-func IsBefore(tb TB, version ...int) bool {
+func IsBefore(tb proc.TB, version ...int) bool {
 	tb.Helper()
 	Require(tb)
 	binary, _ := Find()
@@ -53,7 +55,7 @@ func IsBefore(tb TB, version ...int) bool {
 
 // RequireStrict is like [Require], but also skips the test if the server is too old for
 // Config.Strict, and so for Sentinel and Cluster.
-func RequireStrict(tb TB) {
+func RequireStrict(tb proc.TB) {
 	tb.Helper()
 	if IsBefore(tb, 6, 2, 7) {
 		tb.Skipf("needs Redis 6.2.7 or later")
@@ -62,7 +64,7 @@ func RequireStrict(tb TB) {
 
 // ClusterModeOptions returns options for a server in cluster mode. From Redis 7, the
 // setting cluster-port names the port of its bus.
-func ClusterModeOptions(tb TB) Options {
+func ClusterModeOptions(tb proc.TB) Options {
 	tb.Helper()
 	if IsBefore(tb, 7) {
 		return Options{Cluster: true}

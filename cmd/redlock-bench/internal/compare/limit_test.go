@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
@@ -32,12 +33,10 @@ func TestCommandRateRejectsUnexpectedOutput(t *testing.T) {
 
 func TestCommandRateTimesOutOnHungServer(t *testing.T) {
 	program, err := exec.LookPath(benchmark)
-	if err != nil {
-		if os.Getenv("CI") == "true" && !testing.Short() { // the quick tests obtain only a server
-			t.Fatal(err)
-		}
+	if err != nil && testing.Short() { // the quick tests obtain only a server
 		t.Skipf("no %s: %v", benchmark, err)
 	}
+	proc.Require(t, benchmark, err)
 	s := redisproc.StartForTest(t, redisproc.Options{})
 	if err := s.Stop(); err != nil {
 		t.Fatal(err)

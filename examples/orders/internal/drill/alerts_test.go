@@ -16,19 +16,14 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // Under a real Prometheus, a lock outage and corrupted stock must each fire the
 // matching alert. No invariant alert may fire while the invariants hold.
 func TestAlertsUnderPrometheus(t *testing.T) {
 	pgproc.Require(t)
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("Prometheus is required here: %v", err)
-		}
-		t.Skip("no Prometheus: install it, with promtool")
-	}
+	program := proc.RequireProgram(t, "prometheus")
 	said, err := perform(t.Context(), dsn, func(s *stage) {
 		s.stock(42, 100_000)
 		s.stock(43, 5)

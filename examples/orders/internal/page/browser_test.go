@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/internal/page"
 	"github.com/quorumlock/quorumlock/examples/orders/internal/page/scene"
 	"github.com/quorumlock/quorumlock/examples/orders/internal/serve"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // TestMain also lets the test binary run as "orders scene" and "orders serve".
@@ -53,13 +53,7 @@ const hang = time.Minute
 // browser starts a Chromium that can reach only 127.0.0.1.
 func browser(t *testing.T) context.Context {
 	t.Helper()
-	program, err := exec.LookPath("chromium")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("Chromium is required here: apt install chromium")
-		}
-		t.Skip("no Chromium: apt install chromium")
-	}
+	program := proc.RequireProgram(t, "chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.NoSandbox,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.WSURLReadTimeout(hang))
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), options...)
