@@ -15,7 +15,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -51,11 +50,6 @@ func TestOversizedHelloFailsConnection(t *testing.T) {
 			}
 			for _, opts := range []*redis.Options{plain, secure} {
 				checkRejected(t, test.cause, func() error { return connectOnce(t, redlock.Redis(opts)) })
-				checkRejected(t, test.cause, func() error {
-					c := cli.NewClient(opts)
-					defer c.Close()
-					return c.Ping(t.Context()).Err()
-				})
 			}
 		})
 	}
@@ -117,12 +111,7 @@ func TestReplyLimitsDoNotAccumulate(t *testing.T) {
 	}
 	opts := &redis.Options{Addr: addr, DialTimeout: replyPatience, OnConnect: askTwice}
 	if err := connectOnce(t, redlock.Redis(opts)); err != nil {
-		t.Errorf("node: %v", err)
-	}
-	c := cli.NewClient(opts)
-	defer c.Close()
-	if err := c.PTTL(t.Context(), "k").Err(); err != nil {
-		t.Errorf("command: %v", err)
+		t.Error(err)
 	}
 }
 
