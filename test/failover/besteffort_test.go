@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/test/tools/command"
 )
 
 // bestEffortConfig returns settings with which a quarantine would outlast a test.
@@ -45,7 +45,7 @@ func TestBestEffortLocksAfterSentinelFailover(t *testing.T) {
 		running[way] = newLocker(t, cfg, n)
 		checkEveryKindOfLock(ctx, t, running[way], way+" before")
 	}
-	commands.Check(t, cli.ExitOK, "a failover", "doctor", "-best-effort", "-fair", "-node-timeout", "2s", "-nodes", g.url()+"&dial_timeout=1m")
+	command.Check(t, command.ExitOK, "a failover", "doctor", "-best-effort", "-fair", "-node-timeout", "2s", "-nodes", g.url()+"&dial_timeout=1m")
 	old := g.master(ctx, t, nil)
 	must(t, old.Kill())
 	g.master(ctx, t, old)
@@ -104,11 +104,11 @@ func TestClusterUpgrade(t *testing.T) {
 	}
 	doctor := func(status int, want, keyPrefix string, flags ...string) {
 		t.Helper()
-		commands.Check(t, status, want, append([]string{"doctor", "-prefix", keyPrefix, "-node-timeout", "2s", "-nodes", shards + "&dial_timeout=1m"}, flags...)...)
+		command.Check(t, status, want, append([]string{"doctor", "-prefix", keyPrefix, "-node-timeout", "2s", "-nodes", shards + "&dial_timeout=1m"}, flags...)...)
 	}
-	doctor(cli.ExitOK, "verdict: fine, 3 of 3", "lock:", "-best-effort")
-	doctor(cli.ExitWarnings, `delete the key "marked:{ql1-bhvm}quorumlock:marker"`, "marked:", "-best-effort")
-	doctor(cli.ExitWarnings, "as in an upgrade that a provider or operator paces", "marked:") // warns of the long cluster-node-timeout
+	doctor(command.ExitOK, "verdict: fine, 3 of 3", "lock:", "-best-effort")
+	doctor(command.ExitWarnings, `delete the key "marked:{ql1-bhvm}quorumlock:marker"`, "marked:", "-best-effort")
+	doctor(command.ExitWarnings, "as in an upgrade that a provider or operator paces", "marked:") // warns of the long cluster-node-timeout
 
 	c.upgrade(ctx, t)
 	for name, l := range lockers {

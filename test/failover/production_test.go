@@ -10,9 +10,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/tools/command"
 )
 
 // guideCommand returns the redlock command in docs/production.md. The page's REDLOCK_PREFIX
@@ -57,19 +57,19 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 			t.Cleanup(func() { closeLocker(l) })
 			return l
 		}
-		check := func(command string, status int, want string) {
+		check := func(args string, status int, want string) {
 			t.Helper()
-			text := commands.Check(t, status, want, append(strings.Fields(command), "-node-timeout", "2s", "-nodes", d.url)...)
+			text := command.Check(t, status, want, append(strings.Fields(args), "-node-timeout", "2s", "-nodes", d.url)...)
 			if strings.Contains(text, "unused") {
-				t.Errorf("%s mentions -unused: %s", command, text)
+				t.Errorf("%s mentions -unused: %s", args, text)
 			}
 		}
 		doctor := guideCommand(t)
 		cfg := redlock.Config{BestEffort: true, KeyPrefix: "lock:", NodeTimeout: patientConfig().NodeTimeout}
-		check(doctor+" -best-effort", cli.ExitOK, "verdict: fine")
+		check(doctor+" -best-effort", command.ExitOK, "verdict: fine")
 		must(t, open(cfg).TryDo(ctx, "k", doNothing))
 
-		check(doctor, cli.ExitOK, "the first client with this key prefix will wait 32s")
+		check(doctor, command.ExitOK, "the first client with this key prefix will wait 32s")
 		cfg.BestEffort = false
 		l := open(cfg)
 		err := l.TryDo(ctx, "k", doNothing)
@@ -79,6 +79,6 @@ func TestProductionGuideNeedsNoInit(t *testing.T) {
 		}
 		waitForVoters(ctx, t, l, d.nodes)
 		lockOnce(ctx, t, l)
-		check(doctor, cli.ExitOK, "verdict: fine")
+		check(doctor, command.ExitOK, "verdict: fine")
 	})
 }

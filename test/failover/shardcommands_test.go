@@ -10,37 +10,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/admin"
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/test/tools/command"
 )
-
-var commands = clitest.Program{Name: "redlock", Main: func(args []string, c cli.Console) int {
-	doctor := admin.Doctor{Version: func() (string, any) { return "test", nil }}
-	status, err := map[string]func([]string, cli.Console) (int, error){
-		"doctor": doctor.Run, "init": admin.Init, "locks": admin.Locks, "free": admin.Free,
-	}[args[0]](args[1:], c)
-	if err != nil {
-		fmt.Fprintln(c.Stderr, err)
-		return cli.ExitUsage
-	}
-	return status
-}}
 
 // check runs a command on the shards. It checks the exit status, and that the output has
 // all of want and no hash tag.
-func (c shardedCluster) check(t *testing.T, command string, status int, want ...string) string {
+func (c shardedCluster) check(t *testing.T, args string, status int, want ...string) string {
 	t.Helper()
-	text := commands.Check(t, status, "", append(strings.Fields(command), "-nodes", c.url()+"&dial_timeout=1m")...)
+	text := command.Check(t, status, "", append(strings.Fields(args), "-nodes", c.url()+"&dial_timeout=1m")...)
 	wantText(t, errors.New(text), want...)
 	if strings.Contains(text, "{ql") {
-		t.Errorf("%s shows a hash tag: %s", command, text)
+		t.Errorf("%s shows a hash tag: %s", args, text)
 	}
 	return text
 }
@@ -52,9 +38,9 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	for i, shard := range keyname.Shards {
 		want = append(want, fmt.Sprintf("slot %d master %s", shard.Slot, c.Addrs()[i]))
 	}
-	c.check(t, shardDoctor, cli.ExitOK, want...)
-	c.check(t, shardDoctor+" -json -", cli.ExitOK, `"slot": 3272`, `"master": "`, `"cluster_shards": 3`, `"full_coverage": "yes"`)
-	c.check(t, "init -prefix lock:", cli.ExitOK, "slot-16381 kept now")
+	c.check(t, shardDoctor, command.ExitOK, want...)
+	c.check(t, shardDoctor+" -json -", command.ExitOK, `"slot": 3272`, `"master": "`, `"cluster_shards": 3`, `"full_coverage": "yes"`)
+	c.check(t, "init -prefix lock:", command.ExitOK, "slot-16381 kept now")
 
 	l := c.newLocker(ctx, t, "web-1")
 	leases, err := l.AcquireAll(ctx, []string{"cmd:a", "cmd:{b}"})
@@ -65,22 +51,22 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	waitInQueue(t, newLocker(t, shardConfig(), c.fromClient(t)...), "cmd:a")
 	c.waitForKeys(ctx, t, "*cmd:a:queue*", "lock:TAGcmd:a:queue:{}")
 	for _, flags := range []string{"", "-prefix lock:", "-match lock:cmd*", "-prefix lo -match ck?[b-d]md:*"} {
-		if text := c.check(t, "locks "+flags, cli.ExitOK, "lock:cmd:a web-1", "'lock:cmd:{b}' web-1", "1 reader", "lock:cmd:job"); strings.Contains(text, "not shown") {
+		if text := c.check(t, "locks "+flags, command.ExitOK, "lock:cmd:a web-1", "'lock:cmd:{b}' web-1", "1 reader", "lock:cmd:job"); strings.Contains(text, "not shown") {
 			t.Errorf("locks %s does not recognize some keys: %s", flags, text)
 		}
 	}
-	if text := c.check(t, "locks -match lock:cmd:a -json -", cli.ExitOK, `"waiters": [ { "shared": false, "votes": 3 } ]`); strings.Contains(text, "cmd:c") {
+	if text := c.check(t, "locks -match lock:cmd:a -json -", command.ExitOK, `"waiters": [ { "shared": false, "votes": 3 } ]`); strings.Contains(text, "cmd:c") {
 		t.Errorf("locks lists a key that does not match: %s", text)
 	}
 
-	c.check(t, "free -yes -prefix lock: md:c", cli.ExitFailure, "lock:cmd:c", "key not found")
-	for command, status := range map[string]int{"locks": cli.ExitOK, "free -yes -prefix lock: cmd:a": cli.ExitFailure, "free -yes lock:{ql1-bhvm}cmd:a": cli.ExitFailure} {
-		commands.Check(t, status, "add shards=3", append(strings.Fields(command), "-nodes", strings.Replace(c.url(), "&shards=3", "", 1))...)
+	c.check(t, "free -yes -prefix lock: md:c", command.ExitFailure, "lock:cmd:c", "key not found")
+	for args, status := range map[string]int{"locks": command.ExitOK, "free -yes -prefix lock: cmd:a": command.ExitFailure, "free -yes lock:{ql1-bhvm}cmd:a": command.ExitFailure} {
+		command.Check(t, status, "add shards=3", append(strings.Fields(args), "-nodes", strings.Replace(c.url(), "&shards=3", "", 1))...)
 	}
-	c.check(t, "free -yes lock:absent", cli.ExitFailure, "not held")
-	c.check(t, "free -yes other:k", cli.ExitFailure, "NOPERM")
+	c.check(t, "free -yes lock:absent", command.ExitFailure, "not held")
+	c.check(t, "free -yes other:k", command.ExitFailure, "NOPERM")
 	for _, args := range []string{"-prefix lock: cmd:a", "lock:cmd:{b}", "-prefix lock: lock:{ql2-gmrs}cmd:c"} {
-		c.check(t, "free -yes "+args, cli.ExitOK, "freed on 3 of 3")
+		c.check(t, "free -yes "+args, command.ExitOK, "freed on 3 of 3")
 	}
 	leases[shared.Key()] = shared
 	for _, lease := range leases {
@@ -88,7 +74,7 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 			t.Errorf("%s after free: %v, want ErrLost", lease.Key(), err)
 		}
 	}
-	c.check(t, "free -yes lock:cmd:job", cli.ExitOK, "cleared on all nodes")
+	c.check(t, "free -yes lock:cmd:job", command.ExitOK, "cleared on all nodes")
 	must(t, jobs.Once(ctx, c.newLocker(ctx, t, ""), "cmd:job", time.Hour, doNothing))
 
 	for prefix, key := range map[string]string{"lock:a:": "b:c", "lock:a:b:": "c"} {
@@ -98,7 +84,7 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 		_, err := newLocker(t, cfg, c.fromClient(t)...).Acquire(ctx, key)
 		must(t, err)
 	}
-	c.check(t, "locks", cli.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
+	c.check(t, "locks", command.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
 }
 
 // manageCluster runs redis-cli --cluster.
@@ -130,7 +116,7 @@ func TestCanceledMoveQuarantinesShard(t *testing.T) {
 	must(t, err)
 	c.bareMajority(ctx, t, l, "k")
 	c.beginMove(ctx, t, from, to)
-	c.check(t, "free -yes lock:stuck", cli.ExitOK, "freed on 3 of 3")
+	c.check(t, "free -yes lock:stuck", command.ExitOK, "freed on 3 of 3")
 	host, port, _ := strings.Cut(to.Addr(), ":")
 	must(t, c.admin[from].Migrate(ctx, host, port, shardPrefix+keyname.Shards[0].Tag+"k", 0, time.Minute).Err())
 	must(t, c.admin[from].Do(ctx, "cluster", "setslot", keyname.Shards[0].Slot, "stable").Err())
@@ -151,26 +137,26 @@ func TestCanceledMoveQuarantinesShard(t *testing.T) {
 func TestDoctorNamesSlotToMove(t *testing.T) {
 	ctx := scenario(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: 15 * time.Second, Args: partialCoverage})
-	c.check(t, "init -unused -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
-	if text := c.check(t, shardDoctor, cli.ExitOK); strings.Contains(text, "coverage") {
+	c.check(t, "init -unused -prefix lock:", command.ExitOK, "3 of 3 nodes vote now")
+	if text := c.check(t, shardDoctor, command.ExitOK); strings.Contains(text, "coverage") {
 		t.Errorf("doctor recommends the current setting: %s", text)
 	}
 	first, second := c.Members()[0], c.Members()[1]
 	must(t, c.MoveSlot(ctx, keyname.Shards[0].Tag, second))
-	c.check(t, shardDoctor, cli.ExitWarnings, "share the master "+second.Addr(), "move slot 3272", "2 of 3")
+	c.check(t, shardDoctor, command.ExitWarnings, "share the master "+second.Addr(), "move slot 3272", "2 of 3")
 	l := newLocker(t, shardConfig(), c.fromClient(t)...)
 	lease, err := l.Acquire(ctx, "k")
 	must(t, err)
 	lease.KeepAlive()
 
 	c.beginMove(ctx, t, second, first)
-	c.check(t, shardDoctor, cli.ExitProblems, "wait until the slot has moved")
+	c.check(t, shardDoctor, command.ExitProblems, "wait until the slot has moved")
 	lockOnce(ctx, t, l)
 	manageCluster(ctx, t, "fix", second.Addr())
 	c.masters(ctx, t) // waits until the members agree
 	// The Locker starts the moved slot's quarantine.
 	poll.NoError(ctx, t, func() error { return c.admin[first].Get(ctx, shardPrefix+keyname.Shards[0].Tag+keyname.Marker).Err() })
-	if text := c.check(t, shardDoctor, cli.ExitProblems, "slot 3272 master "+first.Addr()); strings.Contains(text, "share the") {
+	if text := c.check(t, shardDoctor, command.ExitProblems, "slot 3272 master "+first.Addr()); strings.Contains(text, "share the") {
 		t.Error(text)
 	}
 	must(t, lease.Release(ctx))
@@ -179,12 +165,12 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 func TestShardsOnOneMasterLockAndNameFromClient(t *testing.T) {
 	ctx := scenario(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: 1, NodeTimeout: 15 * time.Second, Args: minReplicas(10)})
-	c.check(t, "init -unused -prefix lock:", cli.ExitOK, "3 of 3 nodes vote now")
-	c.check(t, shardDoctor, cli.ExitWarnings, "only 1 of the 3 shards", "FromClient")
+	c.check(t, "init -unused -prefix lock:", command.ExitOK, "3 of 3 nodes vote now")
+	c.check(t, shardDoctor, command.ExitWarnings, "only 1 of the 3 shards", "FromClient")
 	_, err := c.newLocker(ctx, t, "").TryAcquire(ctx, "k")
 	must(t, err)
 	other := c.newLocker(ctx, t, "")
-	c.check(t, "locks -json -", cli.ExitOK, `"votes": 3`)
+	c.check(t, "locks -json -", command.ExitOK, `"votes": 3`)
 
 	must(t, c.admin[c.Members()[0]].FlushAll(ctx).Err())
 	if _, err := other.TryAcquire(ctx, "k"); !errors.Is(err, redlock.ErrNoQuorum) {

@@ -2,32 +2,15 @@ package services
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/admin"
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/tools/command"
 )
-
-// program has the doctor and init commands.
-var program = clitest.Program{Name: "redlock", Main: func(args []string, c cli.Console) int {
-	run := admin.Doctor{Version: func() (string, any) { return "v1", nil }}.Run
-	if args[0] == "init" {
-		run = admin.Init
-	}
-	status, err := run(args[1:], c)
-	if err != nil {
-		fmt.Fprintln(c.Stderr, err)
-		return cli.ExitUsage
-	}
-	return status
-}}
 
 func TestCommandsReportService(t *testing.T) {
 	t.Parallel()
@@ -37,40 +20,40 @@ func TestCommandsReportService(t *testing.T) {
 		status        int
 		want          string
 	}{
-		{"ElastiCache 7.1", "doctor", cli.ExitOK, "the first client with this key prefix will wait"},
-		{"ElastiCache 7.1", "doctor -strict", cli.ExitProblems, "no (no marker)"},
-		{"Upstash", "doctor", cli.ExitProblems, "it is Upstash"},
-		{"Upstash", "init -allow-unidentified", cli.ExitProblems, "it is Upstash"},
-		{"Azure Cache", "doctor", cli.ExitWarnings, "does not report whether it has replicas"},
-		{"Enterprise, defaults", "doctor", cli.ExitProblems, "1095d0h no volatile-lru"},
-		{"Enterprise, defaults", "doctor", cli.ExitProblems, "can evict locks"},
-		{"Enterprise, defaults", "doctor -best-effort", cli.ExitOK, "eviction (maxmemory-policy volatile-lru), which Config.BestEffort accepts"},
-		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"best_effort": true`},
-		{"ElastiCache Serverless", "doctor -best-effort", cli.ExitOK, "verdict: works, with warnings"},
-		{"ElastiCache Serverless", "doctor -best-effort -json -", cli.ExitOK, `"severity": "warning"`},
-		{"ElastiCache Serverless", "doctor -best-effort -prefix lock:", cli.ExitOK, "stop all clients, then put a hash tag"},
-		{"ElastiCache Serverless", "doctor -best-effort -prefix {locks}:", cli.ExitOK, "verdict: fine"},
-		{"ElastiCache Serverless", "doctor -allow-unidentified", cli.ExitProblems, "put a hash tag"},
-		{"Garnet, defaults", "doctor -best-effort", cli.ExitProblems, "start Garnet with --lua --lua-transaction-mode"},
-		{"Enterprise", "doctor -best-effort -strict", cli.ExitUsage, "cannot be combined"},
-		{"Enterprise", "init", cli.ExitProblems, "-allow-unidentified"},
-		{"Enterprise", "init " + allowed, cli.ExitOK, "written in "},
-		{"ElastiCache Serverless", "doctor " + allowed, cli.ExitWarnings, "cluster of 1 no (no marker) unknown unknown unknown"},
-		{"ElastiCache Serverless", "doctor -fenced " + allowed, cli.ExitProblems, "unset Config.Fenced"},
-		{"Azure Cache", "doctor -json -", cli.ExitWarnings, `"unreported": [ "connected_slaves" ]`},
-		{"Garnet, defaults", "doctor -json -", cli.ExitProblems, `"refused_scripts": { "extend": "ERR This instance`},
-		{"Garnet, defaults", "doctor", cli.ExitProblems, "locks cannot be renewed or released: start Garnet with --lua --lua-transaction-mode"},
-		{"Predixy", "doctor -allow-unidentified -fenced", cli.ExitWarnings, "1 of 1 nodes may vote"},
-		{"Envoy", "doctor -prefix {locks}:", cli.ExitProblems, "-allow-unidentified"},
-		{"Envoy", "doctor -best-effort", cli.ExitOK, "verdict: fine"},
-		{"Alibaba Cloud, script check", "doctor -best-effort", cli.ExitProblems, "script_check_enable to 0"},
-		{"Dragonfly", "doctor -allow-unidentified -fair", cli.ExitProblems, "--default_lua_flags=allow-undeclared-keys"},
-		{"Dragonfly", "doctor -strict -allow-unidentified", cli.ExitProblems, "shortens the TTL"},
+		{"ElastiCache 7.1", "doctor", command.ExitOK, "the first client with this key prefix will wait"},
+		{"ElastiCache 7.1", "doctor -strict", command.ExitProblems, "no (no marker)"},
+		{"Upstash", "doctor", command.ExitProblems, "it is Upstash"},
+		{"Upstash", "init -allow-unidentified", command.ExitProblems, "it is Upstash"},
+		{"Azure Cache", "doctor", command.ExitWarnings, "does not report whether it has replicas"},
+		{"Enterprise, defaults", "doctor", command.ExitProblems, "1095d0h no volatile-lru"},
+		{"Enterprise, defaults", "doctor", command.ExitProblems, "can evict locks"},
+		{"Enterprise, defaults", "doctor -best-effort", command.ExitOK, "eviction (maxmemory-policy volatile-lru), which Config.BestEffort accepts"},
+		{"ElastiCache Serverless", "doctor -best-effort -json -", command.ExitOK, `"best_effort": true`},
+		{"ElastiCache Serverless", "doctor -best-effort", command.ExitOK, "verdict: works, with warnings"},
+		{"ElastiCache Serverless", "doctor -best-effort -json -", command.ExitOK, `"severity": "warning"`},
+		{"ElastiCache Serverless", "doctor -best-effort -prefix lock:", command.ExitOK, "stop all clients, then put a hash tag"},
+		{"ElastiCache Serverless", "doctor -best-effort -prefix {locks}:", command.ExitOK, "verdict: fine"},
+		{"ElastiCache Serverless", "doctor -allow-unidentified", command.ExitProblems, "put a hash tag"},
+		{"Garnet, defaults", "doctor -best-effort", command.ExitProblems, "start Garnet with --lua --lua-transaction-mode"},
+		{"Enterprise", "doctor -best-effort -strict", command.ExitUsage, "cannot be combined"},
+		{"Enterprise", "init", command.ExitProblems, "-allow-unidentified"},
+		{"Enterprise", "init " + allowed, command.ExitOK, "written in "},
+		{"ElastiCache Serverless", "doctor " + allowed, command.ExitWarnings, "cluster of 1 no (no marker) unknown unknown unknown"},
+		{"ElastiCache Serverless", "doctor -fenced " + allowed, command.ExitProblems, "unset Config.Fenced"},
+		{"Azure Cache", "doctor -json -", command.ExitWarnings, `"unreported": [ "connected_slaves" ]`},
+		{"Garnet, defaults", "doctor -json -", command.ExitProblems, `"refused_scripts": { "extend": "ERR This instance`},
+		{"Garnet, defaults", "doctor", command.ExitProblems, "locks cannot be renewed or released: start Garnet with --lua --lua-transaction-mode"},
+		{"Predixy", "doctor -allow-unidentified -fenced", command.ExitWarnings, "1 of 1 nodes may vote"},
+		{"Envoy", "doctor -prefix {locks}:", command.ExitProblems, "-allow-unidentified"},
+		{"Envoy", "doctor -best-effort", command.ExitOK, "verdict: fine"},
+		{"Alibaba Cloud, script check", "doctor -best-effort", command.ExitProblems, "script_check_enable to 0"},
+		{"Dragonfly", "doctor -allow-unidentified -fair", command.ExitProblems, "--default_lua_flags=allow-undeclared-keys"},
+		{"Dragonfly", "doctor -strict -allow-unidentified", command.ExitProblems, "shortens the TTL"},
 	} {
 		t.Run(test.service+" "+test.args, func(t *testing.T) {
 			t.Parallel()
 			s := startService(t, services[test.service].profile)
-			program.Check(t, test.status, test.want, append(strings.Fields(test.args), "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")...)
+			command.Check(t, test.status, test.want, append(strings.Fields(test.args), "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")...)
 		})
 	}
 }
@@ -91,15 +74,15 @@ func TestHashTagMakesClientsOfServerlessAgree(t *testing.T) {
 		}
 	}
 	url := "redis+cluster://" + s.addr() + "?dial_timeout=1m"
-	program.Check(t, cli.ExitOK, "is on a Cluster of one shard", "doctor", "-best-effort", "-nodes", url+"&shards=3")
-	program.Check(t, cli.ExitOK, "verdict: fine", "doctor", "-best-effort", "-nodes", url, "-prefix", "{locks}:")
+	command.Check(t, command.ExitOK, "is on a Cluster of one shard", "doctor", "-best-effort", "-nodes", url+"&shards=3")
+	command.Check(t, command.ExitOK, "verdict: fine", "doctor", "-best-effort", "-nodes", url, "-prefix", "{locks}:")
 }
 
 func TestDoctorWarnsOfClusterThatHidesItsSize(t *testing.T) {
 	t.Parallel()
 	p := serverless
 	p.blocked = unknown("CONFIG", "CLUSTER INFO")
-	program.Check(t, cli.ExitOK, "is on a Cluster that may have one shard", "doctor", "-best-effort", "-nodes", "redis://"+startService(t, p).addr()+"?dial_timeout=1m")
+	command.Check(t, command.ExitOK, "is on a Cluster that may have one shard", "doctor", "-best-effort", "-nodes", "redis://"+startService(t, p).addr()+"?dial_timeout=1m")
 }
 
 func TestDoctorWarnsOfCodis(t *testing.T) {
@@ -107,14 +90,14 @@ func TestDoctorWarnsOfCodis(t *testing.T) {
 	const warning = "is behind Codis"
 	s := startSharded(t, codis)
 	doctor := []string{"doctor", "-nodes", "redis://" + s.addr() + "?dial_timeout=1m"}
-	program.Check(t, cli.ExitWarnings, warning, doctor...)
-	program.Check(t, cli.ExitOK, "verdict: fine", append(doctor, "-best-effort")...)
+	command.Check(t, command.ExitWarnings, warning, doctor...)
+	command.Check(t, command.ExitOK, "verdict: fine", append(doctor, "-best-effort")...)
 
 	cfg := config("tag")
 	tagged := append(doctor, "-prefix", cfg.KeyPrefix, "-max-ttl", cfg.MaxTTL.String())
-	program.Check(t, cli.ExitProblems, warning, tagged...)
+	command.Check(t, command.ExitProblems, warning, tagged...)
 	check(t, s.provision(t, cfg))
-	wantText(t, program.Check(t, cli.ExitWarnings, warning, tagged...), "1 of 1 nodes may vote")
+	wantText(t, command.Check(t, command.ExitWarnings, warning, tagged...), "1 of 1 nodes may vote")
 }
 
 func TestDoctorDoesNotTakeOtherServersForCodis(t *testing.T) {
@@ -122,7 +105,7 @@ func TestDoctorDoesNotTakeOtherServersForCodis(t *testing.T) {
 	for _, blocked := range [][]string{{"CLIENT"}, {"CLIENT", "INFO REPLICATION"}} {
 		s := startService(t, profile{info: fields(likeRedis), blocked: unknown(blocked...)})
 		check(t, s.provision(t, redlock.Config{}))
-		program.Check(t, cli.ExitOK, "verdict: fine", "doctor", "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")
+		command.Check(t, command.ExitOK, "verdict: fine", "doctor", "-nodes", "redis://"+s.addr()+"?dial_timeout=1m")
 	}
 }
 
