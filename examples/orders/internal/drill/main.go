@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/examples/orders/internal/local"
-	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
 // runParallel calls do for each index below n, three at a time. Drills spend most
@@ -44,7 +43,15 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 	dsn := fs.String("db", os.Getenv("DATABASE_URL"), "")
 	without := fs.String("without", "", "")
 	var file string
-	cli.FileFlag(fs, &file, "json")
+	fs.Func("json", "", func(value string) error {
+		file = value
+		name, _, _ := strings.Cut(strings.TrimLeft(value, "-"), "=")
+		isFlag := fs.Lookup(name) != nil || name == "h" || name == "help"
+		if isFlag && strings.HasPrefix(value, "-") {
+			return errors.New("the file name is missing before this flag")
+		}
+		return nil
+	})
 	var names []string
 	for len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		names, args = append(names, args[0]), args[1:]

@@ -8,9 +8,10 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
+	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -41,7 +42,12 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	fs.StringVar(&s.Name, "name", fmt.Sprintf("pid%d", os.Getpid()), "")
 	fs.StringVar(&s.Listen, "listen", "127.0.0.1:8081", "")
 	fs.StringVar(&s.DB, "db", os.Getenv("DATABASE_URL"), "")
-	locks := cli.AddressFlag(fs, "locks")
+	var locks []string
+	fs.Func("locks", "", func(list string) error {
+		// A list that is given twice counts once.
+		locks = append(slices.DeleteFunc(locks, func(earlier string) bool { return earlier == list }), list)
+		return nil
+	})
 	fs.BoolVar(&s.Strict, "strict", false, "")
 	fs.StringVar(&s.Records, "records", "", "")
 	fs.StringVar(&s.Partner, "partner", "", "")
@@ -52,8 +58,8 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	if more != nil {
 		more(fs)
 	}
-	if err := cli.ParseRedacted(fs, args); err != nil {
-		return s, err
+	if err := fs.Parse(args); err != nil {
+		return s, hidePassword(err)
 	}
 	if fs.NArg() > 0 {
 		// Do not print the argument: it may contain a password.
@@ -62,8 +68,20 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	if err := s.check(); err != nil {
 		return s, err
 	}
-	err := s.parseAddresses(*locks)
+	err := s.parseAddresses(locks)
 	return s, err
+}
+
+// mayBeSecret matches the part of an argument that can hold a password, in an error of package
+// flag: all that follows a URL's scheme, or a control character such as the end of a pasted line.
+var mayBeSecret = regexp.MustCompile(`(?s)(://|\\.|\p{Cc}).*?(" for [\w -]+: parse error)?$`)
+
+// hidePassword shortens the argument that an error of package flag quotes.
+func hidePassword(err error) error {
+	if !mayBeSecret.MatchString(err.Error()) {
+		return err
+	}
+	return errors.New(mayBeSecret.ReplaceAllString(err.Error(), "$1...$2"))
 }
 
 // parseAddresses sets Locks and normalizes Records.

@@ -64,6 +64,9 @@ func TestParseRedisAddresses(t *testing.T) {
 		{"-records", "d:1,e:1"},
 		{"redis://:secret@b:1"},
 		{"-locks redis://:secret@b:1"},
+		{"-lock-ttl", `redis://:a"secret@b:1`},
+		{"-strict=true\rPASSWORD=secret"},
+		{"-lease\nPASSWORD:secret"},
 	} {
 		if _, err := parse(args...); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v, want an error without the password", args, err)
