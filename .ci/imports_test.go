@@ -28,7 +28,7 @@ func TestEachImportRuleCanFail(t *testing.T) {
 		{"redlock/internal/lane", library + "redlock/internal/protocol", "lane, protocol and redisnode"},
 		{"redlock/internal/redisnode", library + "redlock/internal/lane", "lane, protocol and redisnode"},
 		{"redlock/internal/round", library + "internal/harness/poll", "imports the harness"}, // through redlock
-		{"tracelog", library + "internal/cli", "imports the code of a command"},
+		{"tracelog", library + "cmd/internal/cli", "imports the code of a command"},
 	} {
 		t.Run(tt.from, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "sh", ".ci/imports")

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/configflag"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
+	"github.com/quorumlock/quorumlock/cmd/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"

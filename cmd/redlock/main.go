@@ -21,8 +21,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/quorumlock/quorumlock/internal/admin"
-	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/cmd/internal/admin"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 )
 
 const programName = "redlock"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 )
 
 // The tests of redlock-bench cover the other commands, which the programs share.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 )
 
 var svgChart = template.Must(template.New("chart.svg").Funcs(template.FuncMap{"xml": escapeXML}).ParseFS(pages, "pages/chart.svg"))

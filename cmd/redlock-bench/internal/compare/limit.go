@@ -12,9 +12,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
 // benchmark is the name of the tool that measures the servers' throughput limit.

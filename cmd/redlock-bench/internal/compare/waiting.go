@@ -9,9 +9,9 @@ import (
 
 	"github.com/shirou/gopsutil/v4/process"
 
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
-	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
 // NewKeyPrefix returns a unique prefix for the keys of one run. Its hash tag keeps the

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/configflag"
+	"github.com/quorumlock/quorumlock/cmd/internal/cli"
+	"github.com/quorumlock/quorumlock/cmd/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
 )
