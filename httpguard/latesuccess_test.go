@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard/internal/guardtest"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 // An unrenewedStore is the store of a paused process, whose renewals do not arrive.

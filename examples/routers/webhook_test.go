@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/routers/webhook"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 func signDelivery(header http.Header, body []byte) string {

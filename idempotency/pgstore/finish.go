@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/txguard"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore/internal/txguard"
 )
 
 // errConcurrentUpdate indicates that every try conflicted with another write to

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/txguard"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore/internal/txguard"
 )
 
 // Begin begins a transaction for an operation that has no key, and therefore no record.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore/internal/txguard"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
-	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
 // If a commit's wait for a synchronous standby is interrupted, its record becomes visible, although

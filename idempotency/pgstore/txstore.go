@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore/internal/txguard"
 	"github.com/quorumlock/quorumlock/internal/guardcall"
-	"github.com/quorumlock/quorumlock/internal/txguard"
 )
 
 // A txStore implements txguard.DB and [idempotency.Resolver]. It sends every statement

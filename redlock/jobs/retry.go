@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/lockaccess/jobcall"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 func TestSupervisorStartReturnsIfAlreadyCanceled(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/orders/internal/local"
 	"github.com/quorumlock/quorumlock/httpguard"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"

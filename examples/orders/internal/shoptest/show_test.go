@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 const resendAdvice = "again with the same Idempotency-Key"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 func TestKeylessRequestRunsOnlyIfItCannotHaveMissedRecord(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 )
 
 // A turnFixture is a Guard on a pool. Its StoreTimeout is 10 s, and its ExecTimeout an hour.

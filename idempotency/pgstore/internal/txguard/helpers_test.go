@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/txguard"
+	"github.com/quorumlock/quorumlock/idempotency/pgstore/internal/txguard"
 	"github.com/quorumlock/quorumlock/internal/txscope"
 )
 
