@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/test/internal/selection"
+	"github.com/quorumlock/quorumlock/test/tools/selection"
 )
 
 // A scope describes a change to the repository.

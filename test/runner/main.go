@@ -33,7 +33,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/test/internal/selection"
+	"github.com/quorumlock/quorumlock/test/tools/selection"
 )
 
 func main() {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/test/internal/selection"
+	"github.com/quorumlock/quorumlock/test/tools/selection"
 )
 
 // runnerAfter returns a runner for a repository with two packages, after edit has changed it.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/test/internal/selection"
+	"github.com/quorumlock/quorumlock/test/tools/selection"
 )
 
 // A suite is one run of go test.

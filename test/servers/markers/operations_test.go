@@ -20,7 +20,7 @@ import (
 
 func TestDocumentedACLSuffices(t *testing.T) {
 	parallel(t)
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../../docs/operations.md")
 	check(t, err)
 	documented := regexp.MustCompile(`(?m)^ACL SETUSER locker .* \+time\b.*$`).FindString(string(page))
 	if documented == "" {

@@ -1,8 +1,8 @@
 // Package markers tests the marker keys, Init and Audit of package redlock on real
 // servers, through the public API. It has no code of its own.
 //
-//	go test ./test/markers
-//	REDIS_SERVER=/path/to/valkey-server go test ./test/markers
+//	go test ./test/servers/markers
+//	REDIS_SERVER=/path/to/valkey-server go test ./test/servers/markers
 //
 // TestFaultLeavesOneHolder lists the faults that a client with the zero Config detects,
 // and TestUndetectedFaultGivesTwoHolders those that it does not. Other tests cover the

@@ -81,7 +81,7 @@ func redisContainer(t *testing.T) container {
 
 func readDoc(t *testing.T, name string) []byte {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/" + name)
+	text, err := os.ReadFile("../../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ var flooredQuotient = regexp.MustCompile(`math\.floor\([^/]*/ \d+\)`)
 // In Dragonfly's Lua 5.4, every quotient and power is a float, and a script returns a float as
 // text. No proxy can imitate that with the Lua 5.1 of Redis.
 func TestScriptsComputeNoFloats(t *testing.T) {
-	root, scripts := os.DirFS("../.."), 0
+	root, scripts := os.DirFS("../../.."), 0
 	check(t, fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || path.Ext(name) != ".lua" {
 			return err

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-const root = "../.."
+const root = "../../.."
 
 func TestDashboardsAreUpToDate(t *testing.T) {
 	for name, make := range files {
@@ -20,7 +20,7 @@ func TestDashboardsAreUpToDate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if kept, err := os.ReadFile(filepath.Join(root, name)); err != nil || !bytes.Equal(kept, want) {
-			t.Errorf("%s is out of date: go run ./test/dashboards (%v)", name, err)
+			t.Errorf("%s is out of date: go run ./test/tools/dashboards (%v)", name, err)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 // orders service from the definitions in panels.go. Run it from the repository
 // root:
 //
-//	go run ./test/dashboards
+//	go run ./test/tools/dashboards
 package main
 
 import (

@@ -6,5 +6,5 @@
 // The capacity test fills a fraction of the server's memory. To fill all of it
 // and print the resident memory:
 //
-//	go test ./test/kubernetes -run Capacity -v -capacity.divisor 1
+//	go test ./test/servers/kubernetes -run Capacity -v -capacity.divisor 1
 package kubernetes

@@ -249,7 +249,7 @@ func TestServiceUsesSetupFromManual(t *testing.T) {
 		"10 * time.Second", "time.Minute",
 		"string) (", "string, t *telemetry.Telemetry) (",
 		"{Principal: user}", "{Principal: user, Window: true, Decided: t.Submitted}",
-	).Replace(read("../../docs/stores.md"))
+	).Replace(read("../../../docs/stores.md"))
 	if got := read("service_test.go"); got != want || got == "" {
 		t.Errorf("the recipes differ from the manual; want:\n%s", want)
 	}
