@@ -69,6 +69,7 @@ require (
 	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
 	github.com/quic-go/quic-go v0.67.0 // indirect
+	github.com/quorumlock/quorumlock/test v0.0.0
 	github.com/twitchyliquid64/golang-asm v0.15.1 // indirect
 	github.com/ugorji/go/codec v1.3.2 // indirect
 	github.com/valyala/bytebufferpool v1.0.0 // indirect
@@ -96,3 +97,5 @@ replace (
 	github.com/quorumlock/quorumlock/cmd/redlock-bench => ../cmd/redlock-bench
 	github.com/quorumlock/quorumlock/telemetry => ../telemetry
 )
+
+replace github.com/quorumlock/quorumlock/test => ../test

@@ -179,7 +179,7 @@
     }
   }
   $('copylink').addEventListener('click', () => copy(location.href.split('#')[0] + '#' + scene.link, 'Link copied.'));
-  $('copytest').addEventListener('click', () => copy(scene.script, 'Copied. Save it to FILE, then: go test ./internal/sim -run TestScript -sim.script FILE -v'));
+  $('copytest').addEventListener('click', () => copy(scene.script, 'Copied. Save it to FILE, then: go test ./test/sim -run TestScript -sim.script FILE -v'));
 
   const begin = () => show({link: location.hash.slice(1)});
   addEventListener('hashchange', begin);

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/sim"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/sim"
 )
 
 // A simulation holds the result of simulating a scenario.

@@ -17,7 +17,7 @@ const acquireTimeout = 10 * time.Second
 func (s Settings) Script() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	line("# A is c1, B is c2. To run: go test ./internal/sim -run TestScript -sim.script FILE -v")
+	line("# A is c1, B is c2. To run: go test ./test/sim -run TestScript -sim.script FILE -v")
 	line("timely\nkeeping")
 	if s.Database != Ignores {
 		line("fenced")

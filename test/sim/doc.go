@@ -8,15 +8,15 @@
 // that are admitted together, or the first calls of a process that starts
 // during an outage.
 //
-//	go test ./internal/sim                                                  # up to 1,500 seeds per workload; 50 with -short
-//	go test ./internal/sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
+//	go test ./test/sim                                                  # up to 1,500 seeds per workload; 50 with -short
+//	go test ./test/sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
 //	make soak SEEDS=1000000                                                 # on all CPUs
 //
 // When a seed fails, the test prints the command that reproduces it; add
 // -sim.log to see every event. It also prints a minimized script that still
 // fails. You can save the script to a file, edit it and run it:
 //
-//	go test ./internal/sim -run TestScript -sim.script FILE -v
+//	go test ./test/sim -run TestScript -sim.script FILE -v
 //
 // # Scripts
 //

@@ -169,14 +169,14 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 func report(t *testing.T, p Plan, r Result) {
 	t.Helper()
 	t.Errorf("seed %d:\n\t%s", p.Seed, strings.Join(r.Violations, "\n\t"))
-	t.Logf("to reproduce: go test ./internal/sim -run %s -sim.seeds 1 -sim.start %d -sim.log", t.Name(), p.Seed)
+	t.Logf("to reproduce: go test ./test/sim -run %s -sim.seeds 1 -sim.start %d -sim.log", t.Name(), p.Seed)
 	if !*shorter {
 		return
 	}
 	short := Shorten(t, p)
 	short.Verbose = true
 	r = Run(t, short)
-	t.Logf("minimized script (go test ./internal/sim -run TestScript -sim.script FILE):\n%s\tviolations:\n\t%s", short, strings.Join(r.Violations, "\n\t"))
+	t.Logf("minimized script (go test ./test/sim -run TestScript -sim.script FILE):\n%s\tviolations:\n\t%s", short, strings.Join(r.Violations, "\n\t"))
 	if *verbose {
 		for _, s := range r.Log {
 			fmt.Println(s)
