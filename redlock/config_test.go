@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func TestNewRejectsInvalidSettingsByName(t *testing.T) {
@@ -200,8 +200,8 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 			t.Errorf("%q: %v, want ErrInvalid", test.key, err)
 		case test.want == "" && !strings.Contains(err.Error(), fmt.Sprintf("%q", test.key)):
 			t.Errorf("the error does not name %q: %v", test.key, err)
-		case test.want != "" && (err != nil || keyname.Counter(test.key) != test.want):
-			t.Errorf("%q: %q, %v, want %q", test.key, keyname.Counter(test.key), err, test.want)
+		case test.want != "" && (err != nil || stored.Counter(test.key) != test.want):
+			t.Errorf("%q: %q, %v, want %q", test.key, stored.Counter(test.key), err, test.want)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func TestFencedLockerRejectsCounterNames(t *testing.T) {
 		tagged := newLocker(t, nodes, Config{Fenced: true, KeyPrefix: "{app}:"})
 		colliding := newLocker(t, nodes, Config{Fenced: true, KeyPrefix: "k:fence:"})
 		do := func(context.Context, *Lease) error { return nil }
-		for _, key := range []string{keyname.Counter("a}b"), "k:fence:{k}", "{a}:fence"} {
+		for _, key := range []string{stored.Counter("a}b"), "k:fence:{k}", "{a}:fence"} {
 			_, try := fenced.TryAcquire(t.Context(), key)
 			_, wait := fenced.Acquire(t.Context(), key)
 			for _, err := range []error{try, wait, fenced.Do(t.Context(), key, do)} {
@@ -224,7 +224,7 @@ func TestFencedLockerRejectsCounterNames(t *testing.T) {
 				}
 			}
 			err := tagged.Do(t.Context(), key, do)
-			if counter := strings.HasSuffix(key, keyname.CounterMark); err != nil && !counter || err == nil && counter {
+			if counter := strings.HasSuffix(key, stored.CounterMark); err != nil && !counter || err == nil && counter {
 				t.Errorf("%q with a hash tag in KeyPrefix: %v", key, err)
 			}
 		}
@@ -238,7 +238,7 @@ func TestFencedLockerRejectsCounterNames(t *testing.T) {
 				}
 			}
 		}
-		for _, key := range []string{keyname.Counter("a}b"), "k:fence:{k}"} {
+		for _, key := range []string{stored.Counter("a}b"), "k:fence:{k}"} {
 			if err := plain.Do(t.Context(), key, do); err != nil {
 				t.Errorf("%q without Config.Fenced: %v", key, err)
 			}
@@ -255,7 +255,7 @@ func randomKey(draw *rand.Rand) string {
 	}
 	key := b.String()
 	if draw.IntN(4) == 0 {
-		key = keyname.Counter(key)
+		key = stored.Counter(key)
 	}
 	return key
 }
@@ -269,7 +269,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 		if checkCounterKey(key) != nil {
 			continue
 		}
-		counter := keyname.Counter(key)
+		counter := stored.Counter(key)
 		if other, taken := of[counter]; taken && other != key {
 			t.Errorf("counter %q is shared by %q and %q", counter, other, key)
 		}
@@ -308,7 +308,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 			for len(keys) < 100 {
 				if key := randomKey(draw); checkCounterKey(key) == nil {
 					keys = append(keys, key)
-					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, keyname.Counter(key)))
+					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, stored.Counter(key)))
 				}
 			}
 			return nil
@@ -319,7 +319,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 		for i, key := range keys {
 			lock, counter := answers[2*i].Val(), answers[2*i+1].Val()
 			if lock != counter {
-				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, keyname.Counter(key), counter)
+				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, stored.Counter(key), counter)
 			}
 			slots[lock] = true
 		}
@@ -339,7 +339,7 @@ func FuzzCounter(f *testing.F) {
 		}
 		refused := false
 		for i := range key {
-			refused = refused || i > 0 && keyname.Counter(key[:i]) == key
+			refused = refused || i > 0 && stored.Counter(key[:i]) == key
 		}
 		err := checkCounterKey(key)
 		if (err != nil) != refused {
@@ -351,14 +351,14 @@ func FuzzCounter(f *testing.F) {
 			}
 			return
 		}
-		counter := keyname.Counter(key)
+		counter := stored.Counter(key)
 		if !strings.HasPrefix(counter, key) {
 			t.Errorf("key %q is not a prefix of its counter %q, so a prefix ACL may deny the counter", key, counter)
 		}
 		if checkCounterKey(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
 		}
-		if checkCounterKey(other) == nil && other != key && keyname.Counter(other) == counter {
+		if checkCounterKey(other) == nil && other != key && stored.Counter(other) == counter {
 			t.Errorf("%q and %q share the counter %q", key, other, counter)
 		}
 	})
@@ -486,5 +486,5 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 
 // checkCounterKey returns the error of a Locker with Config.Fenced for key's fence counter.
 func checkCounterKey(key string) error {
-	return checkCompanionKey(key, "fence counter", keyname.CounterOwner)
+	return checkCompanionKey(key, "fence counter", stored.CounterOwner)
 }

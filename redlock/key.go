@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
@@ -16,14 +16,14 @@ func (c *core) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Marker):
+	case hasJoinedSuffix(c.cfg.KeyPrefix, key, stored.Marker):
 		return invalidf("key %q is reserved for the marker key: use another name", key)
-	case c.cfg.Fair && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Flag):
+	case c.cfg.Fair && hasJoinedSuffix(c.cfg.KeyPrefix, key, stored.Flag):
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
 	}
-	counterOwner, queueOwner := keyname.CounterOwner, keyname.QueueOwner
+	counterOwner, queueOwner := stored.CounterOwner, stored.QueueOwner
 	if c.sharded {
-		counterOwner, queueOwner = keyname.ShardCounterOwner, keyname.ShardQueueOwner
+		counterOwner, queueOwner = stored.ShardCounterOwner, stored.ShardQueueOwner
 	}
 	if c.cfg.Fenced {
 		if err := checkCompanionKey(c.prefixedKey(key), "fence counter", counterOwner); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -26,7 +26,7 @@ type initFunc func(context.Context, []Node, Config) error
 
 // hasMarker reports whether n stores a marker under the empty prefix.
 func hasMarker(n *nodetest.Node) bool {
-	value, _ := n.Get(keyname.Marker)
+	value, _ := n.Get(stored.Marker)
 	return value != ""
 }
 
@@ -176,7 +176,7 @@ func forEachServerKind(t *testing.T, test func(t *testing.T, k serverKind, nodes
 				if !k.cfg.Strict {
 					checkOmitsStrict(t, text)
 				}
-				if marker := tokenOn(servers[0], keyname.Marker); (marker != "") != k.marked {
+				if marker := tokenOn(servers[0], stored.Marker); (marker != "") != k.marked {
 					t.Errorf("got the marker %q, want one: %t", string(marker), k.marked)
 				}
 			})
@@ -272,8 +272,8 @@ func TestMessagesAboutFaultsOmitStrict(t *testing.T) {
 		"restart":        func(n *nodetest.Node) { n.Restart(true) },
 		"failover":       func(n *nodetest.Node) { n.Promote(n.Snapshot()) },
 		"clock jump":     func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Step = time.Minute }) },
-		"unknown marker": func(n *nodetest.Node) { n.Put(keyname.Marker, "2 later", 0) },
-		"other count":    func(n *nodetest.Node) { n.Put(keyname.Marker, "1 4398046511104 n1-run0 - 0 5", time.Hour) },
+		"unknown marker": func(n *nodetest.Node) { n.Put(stored.Marker, "2 later", 0) },
+		"other count":    func(n *nodetest.Node) { n.Put(stored.Marker, "1 4398046511104 n1-run0 - 0 5", time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -295,7 +295,7 @@ func TestMessagesAboutFaultsOmitStrict(t *testing.T) {
 func TestMessagesAboutInvalidUseOmitStrict(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(1)
-		_, reserved := newLocker(t, nodes, Config{}).TryAcquire(t.Context(), keyname.Marker)
+		_, reserved := newLocker(t, nodes, Config{}).TryAcquire(t.Context(), stored.Marker)
 		_, fenced := New(nodes, Config{BestEffort: true, Fenced: true})
 		_, durable := New(nodes, Config{BestEffort: true, DurableNodes: true})
 		for _, err := range []error{reserved, fenced, durable} {

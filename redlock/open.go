@@ -3,7 +3,7 @@ package redlock
 import (
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
@@ -21,7 +21,7 @@ import (
 // has a hash tag. Whichever kind of client comes second is therefore refused. With
 // [Config.BestEffort], both get the lock.
 func Open(client redis.UniversalClient, cfg Config) (*Locker, error) {
-	if redisnode.IsCluster(client) && !keyname.HasHashTag(cfg.KeyPrefix) {
+	if redisnode.IsCluster(client) && !stored.HasHashTag(cfg.KeyPrefix) {
 		return New(FromShards(client), cfg)
 	}
 	n := FromClient(client)

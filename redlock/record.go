@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/recordstore"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
@@ -34,7 +34,7 @@ func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.
 }
 
 // Copies returns each node's copy of the record, and the time of the reading.
-func (r *recordReading) Copies() (jobrecord.Copies, clock.Instant) {
+func (r *recordReading) Copies() (stored.JobCopies, clock.Instant) {
 	return r.snapshot.Copies, r.snapshot.At
 }
 
@@ -44,18 +44,18 @@ func (r *recordReading) Repair(ctx context.Context) { r.Keep(ctx, 0) }
 // Keep is like Repair, but also prolongs the copies that would expire within half of d.
 func (r *recordReading) Keep(ctx context.Context, d time.Duration) {
 	repairs := r.snapshot.Repairs(d)
-	if l := r.locker; slices.ContainsFunc(repairs, jobrecord.Record.Exists) && l.beginCall() {
+	if l := r.locker; slices.ContainsFunc(repairs, stored.JobRecord.Exists) && l.beginCall() {
 		defer l.endCall()
 		r.store.Write(callerContext(ctx), r.snapshot, repairs)
 	}
 }
 
 // Replace writes next as the record's new version, and fails unless a majority accepts it.
-func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) error {
+func (r *recordReading) Replace(ctx context.Context, next stored.JobRecord) error {
 	next = r.snapshot.Copies.Next(next)
 	next.Name = r.locker.cfg.Name
 	return r.requireQuorum(ctx, "write job record", func(ctx context.Context) []round.Result {
-		return r.store.Write(ctx, r.snapshot, slices.Repeat(jobrecord.Copies{next}, r.locker.nodes.Len()))
+		return r.store.Write(ctx, r.snapshot, slices.Repeat(stored.JobCopies{next}, r.locker.nodes.Len()))
 	})
 }
 

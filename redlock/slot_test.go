@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // slotsOf returns l.AcquireSlot for a semaphore with n slots.
@@ -62,7 +62,7 @@ func TestSlotsAreOrdinaryLocks(t *testing.T) {
 		}
 		slices.Sort(keys)
 		s.wantKeys(keys...)
-		if slices.Contains(s.mem[0].Keys(), keyname.Counter("k:gate")) {
+		if slices.Contains(s.mem[0].Keys(), stored.Counter("k:gate")) {
 			s.Error("gate has a fence counter")
 		}
 		for _, l := range []*Locker{l, s.lockerOn(s.nodes, cfg)} {

@@ -29,7 +29,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -81,7 +81,7 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	var nodes []redlock.Node
 	for _, node := range n {
 		if !cfg.BestEffort {
-			node.mem.Provision(cfg.KeyPrefix+keyname.Marker, len(n))
+			node.mem.Provision(cfg.KeyPrefix+stored.Marker, len(n))
 		}
 		nodes = append(nodes, node.mem.WayFor(followed))
 	}
@@ -114,9 +114,9 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 func (n Nodes) Lose(key string) {
 	for _, node := range n {
 		node.mem.Delete(key)
-		if job, ok := strings.CutSuffix(key, keyname.JobHold); ok {
-			node.mem.Delete(job + keyname.JobStart)
-			node.mem.Delete(job + keyname.JobSuccess)
+		if job, ok := strings.CutSuffix(key, stored.JobHold); ok {
+			node.mem.Delete(job + stored.JobStart)
+			node.mem.Delete(job + stored.JobSuccess)
 		}
 	}
 }

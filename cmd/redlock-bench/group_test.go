@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 const groupPassword = "hunter2"
@@ -55,7 +55,7 @@ func testGroup(t *testing.T, url, facts string, master *redisproc.Server, master
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", with("locks")...)
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", "locks", "-nodes", url)
 	checkProcess(t, cli.ExitOK, "freed on 1 of 1", with("free", "-yes", "k")...)
-	if keys := c.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "{locks}:"+keyname.Marker {
+	if keys := c.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "{locks}:"+stored.Marker {
 		t.Errorf("got keys %q, want only the marker", keys)
 	}
 

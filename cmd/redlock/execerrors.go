@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -55,7 +55,7 @@ func (e *startError) Error() string {
 	for errors.Unwrap(cause) != nil { // the wrappers repeat the name
 		cause = errors.Unwrap(cause)
 	}
-	text := fmt.Sprintf("cannot run %q: %v", keyname.Excerpt(e.name), cause)
+	text := fmt.Sprintf("cannot run %q: %v", stored.Excerpt(e.name), cause)
 	if e.notFound() && strings.ContainsAny(e.name, " |;&$=") {
 		text += " (there is no shell: pass separate arguments, or use sh -c)"
 	} else if errors.Is(cause, syscall.ENOEXEC) {

@@ -14,8 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/configflag"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -52,8 +51,8 @@ func parseExec(args []string) (s execSettings, err error) {
 	nodes := cli.AddressFlag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.DurationFlag(fs, &s.wait, "wait", 0, 365*24*time.Hour)
-	cli.DurationFlag(fs, &s.atLeast, "at-least", jobrecord.MinHold, jobrecord.MaxHold)
-	cli.DurationFlag(fs, &s.every, "every", jobrecord.MinHold, jobrecord.MaxHold)
+	cli.DurationFlag(fs, &s.atLeast, "at-least", stored.MinJobHold, stored.MaxJobHold)
+	cli.DurationFlag(fs, &s.every, "every", stored.MinJobHold, stored.MaxJobHold)
 	fs.BoolVar(&s.shared, "shared", false, "")
 	cli.IntFlag(fs, &s.slots, "slots", redlock.MaxSlots)
 	fs.BoolVar(&s.verbose, "v", false, "")
@@ -88,7 +87,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	case s.key == "":
 		return s, errors.New("KEY is empty")
 	case strings.Contains(s.key, "\r"):
-		return s, fmt.Errorf("key %q contains a carriage return, as from a file with CRLF line endings; stop all its clients, then correct it", keyname.Excerpt(s.key))
+		return s, fmt.Errorf("key %q contains a carriage return, as from a file with CRLF line endings; stop all its clients, then correct it", stored.Excerpt(s.key))
 	}
 
 	s.prefix = cli.ParsedPrefix(fs)
@@ -163,10 +162,10 @@ func (s execSettings) checkName() error {
 		return fmt.Errorf("%v %s; %s", s.prefix, fault, prefixAdvice)
 	case cli.HasDamagedEnds(s.key):
 		return fmt.Errorf("key %+q starts or ends with white space or a byte order mark, or includes its quotation marks; "+
-			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", keyname.Excerpt(s.key))
+			"stop all its clients, then correct it; to keep it, write -prefix=TEXT, or -prefix= if you use none", stored.Excerpt(s.key))
 	case strings.HasSuffix(s.prefix.Text, ":") && strings.HasPrefix(s.key, s.prefix.Text):
 		return fmt.Errorf("key %q already starts with the %v, which exec adds again; stop the job on all hosts, then leave the prefix out of the key; "+
-			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", keyname.Excerpt(s.key), s.prefix)
+			"the job's records stay under the old key, so it may repeat its last run; to keep the key, write -prefix=TEXT", stored.Excerpt(s.key), s.prefix)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -113,8 +113,8 @@ func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
 			return "redlock exec -prefix " + prefix + " -nodes '" + urls[kind] + "' k -- true"
 		}
 		var keys []string
-		for _, shard := range keyname.Shards {
-			keys = append(keys, shard.AddTag(prefix, prefix+keyname.Marker))
+		for _, shard := range stored.Shards {
+			keys = append(keys, shard.AddTag(prefix, prefix+stored.Marker))
 		}
 
 		check(first, "init -unused", cli.ExitOK, "locks can be acquired")
@@ -134,7 +134,7 @@ func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
 			check(kind, "free -yes "+keys[0], cli.ExitFailure, "is a marker")
 		}
 
-		stored := client.DBSize(t.Context()).Val()
+		size := client.DBSize(t.Context()).Val()
 		refusal := first + " clients use this Cluster"
 		h.check(run(second), exitNoQuorum, refusal)
 		for _, line := range []string{"doctor", "init", "init -unused"} {
@@ -145,8 +145,8 @@ func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
 				}
 			}
 		}
-		if now := client.DBSize(t.Context()).Val(); now != stored {
-			t.Errorf("refused %s clients changed the number of keys from %d to %d", second, stored, now)
+		if now := client.DBSize(t.Context()).Val(); now != size {
+			t.Errorf("refused %s clients changed the number of keys from %d to %d", second, size, now)
 		}
 
 		for _, key := range keys {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/lockaccess/jobcall"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -91,12 +91,12 @@ type Access[L any] interface {
 // are still as they were read.
 type Reading interface {
 	// Copies returns the copies, and the time at which they had at least their ages.
-	Copies() (jobrecord.Copies, clock.Instant)
+	Copies() (stored.JobCopies, clock.Instant)
 	// Repair tries to restore the latest record on the nodes that lack it.
 	Repair(ctx context.Context)
 	// Keep is like Repair, but also gives the TTL d to each copy that has less than half of that.
 	Keep(ctx context.Context, d time.Duration)
 	// Replace writes next, for which it chooses Seq and Name. It fails unless a majority that is
 	// not quarantined confirms it, but any node may have the record even then.
-	Replace(ctx context.Context, next jobrecord.Record) error
+	Replace(ctx context.Context, next stored.JobRecord) error
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
@@ -18,7 +18,7 @@ import (
 // format 3 has no job record, so there the claim alone shows that a tick has run.
 
 // claimKey returns the key of the claim, the lock that picks one host for a tick.
-func (j *job) claimKey() string { return j.key + keyname.JobHold }
+func (j *job) claimKey() string { return j.key + stored.JobHold }
 
 // minClaimDelay is the shortest pause of awaitUndo.
 const minClaimDelay = 10 * time.Millisecond

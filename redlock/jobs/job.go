@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/internal/lockaccess/jobcall"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -52,7 +51,7 @@ func newJob(ctx context.Context, locker *redlock.Locker, key string, hold time.D
 
 // checkHold returns an error unless d, the hold or period called name, is from 100 ms to 32 days.
 func checkHold(name string, d time.Duration) error {
-	if d < jobrecord.MinHold || d > jobrecord.MaxHold {
+	if d < stored.MinJobHold || d > stored.MaxJobHold {
 		return fmt.Errorf("jobs: %s is %v: must be between 100ms and 32 days%.0w", name, d, redlock.ErrInvalid)
 	}
 	return nil
@@ -111,18 +110,18 @@ func checkLease(lease *redlock.Lease) error {
 const maxStartWrites = 3
 
 // recordStart replaces reading with the record of a start under lease. after is as in
-// [jobrecord.Record]. The job may run if and only if the result is nil.
+// [stored.JobRecord]. The job may run if and only if the result is nil.
 func (j *job) recordStart(ctx context.Context, lease *redlock.Lease, reading lockaccess.Reading, after string) (err error) {
 	// No other run can start while the lease lasts, so later readings need no check.
 	for n := 1; err == nil && checkLease(lease) == nil; n++ {
 		id := rand.Text()
-		err = reading.Replace(ctx, jobrecord.Record{ID: id, After: after, Hold: j.hold})
+		err = reading.Replace(ctx, stored.JobRecord{ID: id, After: after, Hold: j.hold})
 		if err == nil && checkLease(lease) == nil {
 			return nil
 		}
 		j.call.Abandon(id) // other hosts may skip the tick because of it, so a retry must not
 		if err != nil && n < maxStartWrites {
-			reading, err = j.access.ReadRecord(ctx, j.key, keyname.JobStart)
+			reading, err = j.access.ReadRecord(ctx, j.key, stored.JobStart)
 		}
 	}
 	return cmp.Or(err, checkLease(lease))
@@ -140,13 +139,13 @@ func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, began clo
 	mayBeRecorded := false
 	for n := 0; ; n++ {
 		// Read before calling WasFreed, so that it checks the lock after any outage has ended.
-		reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobSuccess)
+		reading, err := j.access.ReadRecord(ctx, j.key, stored.JobSuccess)
 		if err == nil {
 			if !mayBeRecorded && j.access.WasFreed(ctx, lease) {
 				return false
 			}
 			mayBeRecorded = true // even a failed write can reach a node
-			success := jobrecord.Record{ID: rand.Text(), Hold: j.hold}
+			success := stored.JobRecord{ID: rand.Text(), Hold: j.hold}
 			success.Took = j.access.Now().Lower(began)
 			err = reading.Replace(ctx, success)
 		}
@@ -172,7 +171,7 @@ func (j *job) skipError(reason string) error {
 }
 
 // describeRecord returns text such as `"report" started 3s ago on host-a`.
-func (j *job) describeRecord(event string, r jobrecord.Record) string {
+func (j *job) describeRecord(event string, r stored.JobRecord) string {
 	text := fmt.Sprintf("%q %s %v ago", j.key, event, node.Rounded(r.Age))
 	if r.Name != "" {
 		text += " on " + r.Name

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -78,7 +78,7 @@ func TestJobsReportCauseRatherThanInterruptedReading(t *testing.T) {
 
 func TestOnceRetryRunsTickDespiteItsOwnLocks(t *testing.T) {
 	// The outage begins as soon as the call has the claim, or the job's lock too.
-	for _, key := range []string{"job" + keyname.JobHold, "job"} {
+	for _, key := range []string{"job" + stored.JobHold, "job"} {
 		bubble.Test(t, func(t *testing.T) {
 			c := newCluster(1)
 			var outage sync.Once

@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -24,8 +23,8 @@ func Status(ctx context.Context, locker *redlock.Locker, key string) (start, suc
 		return time.Time{}, time.Time{}, err
 	}
 	var times [2]time.Time
-	var last jobrecord.Record
-	for i, suffix := range []string{keyname.JobStart, keyname.JobSuccess} {
+	var last stored.JobRecord
+	for i, suffix := range []string{stored.JobStart, stored.JobSuccess} {
 		reading, err := access.ReadRecord(ctx, key, suffix)
 		if err != nil {
 			return time.Time{}, time.Time{}, err
@@ -35,7 +34,7 @@ func Status(ctx context.Context, locker *redlock.Locker, key string) (start, suc
 		if last.Exists() {
 			times[i] = at.Wall().Add(-last.Age)
 		}
-		reading.Keep(ctx, jobrecord.MaxHold)
+		reading.Keep(ctx, stored.MaxJobHold)
 	}
 	start, success = times[0], times[1]
 	if !start.IsZero() && !success.IsZero() {

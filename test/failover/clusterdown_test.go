@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -116,7 +116,7 @@ func TestBestEffortLeavesMasterThatIsCutOff(t *testing.T) {
 			l, _ := mode.start(ctx, t, c)
 			key := prefix + "k"
 			if mode.sharded {
-				key = shardPrefix + keyname.Shards[0].Tag + "k"
+				key = shardPrefix + stored.Shards[0].Tag + "k"
 			}
 			old, err := c.Master(ctx, key)
 			must(t, err)

@@ -18,7 +18,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -329,7 +329,7 @@ func TestSeedThatJoinsAnotherClusterIsNotPreferred(t *testing.T) {
 	checkExcluded(ctx, t, cfg, fromClient(t, used), held) // only the client knows the members
 	// The members answer, but name no master.
 	for _, s := range clusters[0].Members() {
-		must(t, connect(t, s).ClusterDelSlots(ctx, keyname.Slot(prefix)).Err())
+		must(t, connect(t, s).ClusterDelSlots(ctx, stored.Slot(prefix)).Err())
 	}
 	checkExcluded(ctx, t, cfg, n, held)
 }
@@ -351,7 +351,7 @@ func TestCustomSlotMapDoesNotReturnToOldMaster(t *testing.T) {
 		if s == nil {
 			return nil, errors.New("the registry is down")
 		}
-		slot := keyname.Slot(prefix)
+		slot := stored.Slot(prefix)
 		return []redis.ClusterSlot{
 			{Start: 0, End: slot - 1, Nodes: []redis.ClusterNode{{Addr: servers[0].Addr()}}},
 			{Start: slot, End: slot, Nodes: []redis.ClusterNode{{Addr: s.Addr()}}},

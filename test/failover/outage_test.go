@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
@@ -113,7 +113,7 @@ func withTwoServers(start outageStarter) outageStarter {
 func clusterOutage(size int, sharded bool, args ...string) outageStarter {
 	return func(ctx context.Context, t testing.TB, f fault) outageSetup {
 		c := startShards(ctx, t, redisproc.ClusterOptions{Shards: size, NodeTimeout: 15 * time.Second, Partitionable: f == cutOff, Args: args})
-		s, key := outageSetup{prefix: shardPrefix, ways: [][]redlock.Node{parseNodes(t, c.url()), c.fromClient(t)}}, keyname.Shards[0].Tag
+		s, key := outageSetup{prefix: shardPrefix, ways: [][]redlock.Node{parseNodes(t, c.url()), c.fromClient(t)}}, stored.Shards[0].Tag
 		if !sharded {
 			s.prefix, key, s.ways = prefix, prefix, [][]redlock.Node{parseNodes(t, c.cluster.url()), {fromClient(t, c.newClient())}}
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/proc"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/test/tools/command"
@@ -35,7 +35,7 @@ const shardDoctor = "doctor -fenced -fair -node-timeout 2s -prefix lock:"
 
 func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	want := []string{"fine, 3 of 3", "cluster-require-full-coverage no", "application's keys"}
-	for i, shard := range keyname.Shards {
+	for i, shard := range stored.Shards {
 		want = append(want, fmt.Sprintf("slot %d master %s", shard.Slot, c.Addrs()[i]))
 	}
 	c.check(t, shardDoctor, command.ExitOK, want...)
@@ -99,10 +99,10 @@ func manageCluster(ctx context.Context, t *testing.T, args ...string) {
 // beginMove starts to move the first shard's slot, as docs/servers.md describes.
 func (c shardedCluster) beginMove(ctx context.Context, t *testing.T, from, to *redisproc.Server) {
 	t.Helper()
-	shard := keyname.Shards[0]
+	shard := stored.Shards[0]
 	must(t, c.admin[to].Do(ctx, "cluster", "setslot", shard.Slot, "importing", c.admin[from].ClusterMyID(ctx).Val()).Err())
 	must(t, c.admin[from].Do(ctx, "cluster", "setslot", shard.Slot, "migrating", c.admin[to].ClusterMyID(ctx).Val()).Err())
-	must(t, c.admin[from].Del(ctx, shardPrefix+shard.Tag+keyname.Marker).Err())
+	must(t, c.admin[from].Del(ctx, shardPrefix+shard.Tag+stored.Marker).Err())
 }
 
 // A canceled move loses the keys that have already left. No client can write a marker
@@ -118,8 +118,8 @@ func TestCanceledMoveQuarantinesShard(t *testing.T) {
 	c.beginMove(ctx, t, from, to)
 	c.check(t, "free -yes lock:stuck", command.ExitOK, "freed on 3 of 3")
 	host, port, _ := strings.Cut(to.Addr(), ":")
-	must(t, c.admin[from].Migrate(ctx, host, port, shardPrefix+keyname.Shards[0].Tag+"k", 0, time.Minute).Err())
-	must(t, c.admin[from].Do(ctx, "cluster", "setslot", keyname.Shards[0].Slot, "stable").Err())
+	must(t, c.admin[from].Migrate(ctx, host, port, shardPrefix+stored.Shards[0].Tag+"k", 0, time.Minute).Err())
+	must(t, c.admin[from].Do(ctx, "cluster", "setslot", stored.Shards[0].Slot, "stable").Err())
 
 	other := newLocker(t, shardConfig(), c.fromClient(t)...)
 	poll.NoError(ctx, t, func() error {
@@ -142,7 +142,7 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 		t.Errorf("doctor recommends the current setting: %s", text)
 	}
 	first, second := c.Members()[0], c.Members()[1]
-	must(t, c.MoveSlot(ctx, keyname.Shards[0].Tag, second))
+	must(t, c.MoveSlot(ctx, stored.Shards[0].Tag, second))
 	c.check(t, shardDoctor, command.ExitWarnings, "share the master "+second.Addr(), "move slot 3272", "2 of 3")
 	l := newLocker(t, shardConfig(), c.fromClient(t)...)
 	lease, err := l.Acquire(ctx, "k")
@@ -155,7 +155,7 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 	manageCluster(ctx, t, "fix", second.Addr())
 	c.masters(ctx, t) // waits until the members agree
 	// The Locker starts the moved slot's quarantine.
-	poll.NoError(ctx, t, func() error { return c.admin[first].Get(ctx, shardPrefix+keyname.Shards[0].Tag+keyname.Marker).Err() })
+	poll.NoError(ctx, t, func() error { return c.admin[first].Get(ctx, shardPrefix+stored.Shards[0].Tag+stored.Marker).Err() })
 	if text := c.check(t, shardDoctor, command.ExitProblems, "slot 3272 master "+first.Addr()); strings.Contains(text, "share the") {
 		t.Error(text)
 	}

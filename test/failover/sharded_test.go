@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -102,10 +102,10 @@ func parseNodes(t testing.TB, urls ...string) []redlock.Node {
 	return nodes
 }
 
-// masters returns the master of each of keyname.Shards.
+// masters returns the master of each of stored.Shards.
 func (c shardedCluster) masters(ctx context.Context, t testing.TB) (masters []*redisproc.Server) {
 	t.Helper()
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		s, err := c.Master(ctx, shard.Tag)
 		must(t, err)
 		masters = append(masters, s)

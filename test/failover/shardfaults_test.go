@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
@@ -97,7 +97,7 @@ func testShardFault(t *testing.T, size int, f fault) {
 
 	used := c.masters(ctx, t)
 	if f == slotMoved {
-		for i, shard := range keyname.Shards {
+		for i, shard := range stored.Shards {
 			began := client.Now()
 			must(t, c.MoveSlot(ctx, shard.Tag, c.nextMaster(used[i])))
 			l.lockThroughQuarantine(began)
@@ -122,7 +122,7 @@ func testShardFault(t *testing.T, size int, f fault) {
 	}
 	for i, master := range c.masters(ctx, t) {
 		if master == used[i] {
-			t.Errorf("slot %d kept its master", keyname.Shards[i].Slot)
+			t.Errorf("slot %d kept its master", stored.Shards[i].Slot)
 		}
 	}
 	l.checkRenewedLeaseLasted()
@@ -192,7 +192,7 @@ func (l *load) checkRenewedLeaseLasted() {
 // bareMajority acquires key on all shards but the last.
 func (c shardedCluster) bareMajority(ctx context.Context, t *testing.T, l *redlock.Locker, key string) *redlock.Lease {
 	t.Helper()
-	last, name := c.admin[c.Members()[2]], shardPrefix+keyname.Shards[2].Tag+key
+	last, name := c.admin[c.Members()[2]], shardPrefix+stored.Shards[2].Tag+key
 	must(t, last.Set(ctx, name, "competitor", time.Hour).Err())
 	lease, err := l.Acquire(ctx, key)
 	must(t, err)
@@ -207,7 +207,7 @@ func (c shardedCluster) takeOver(ctx context.Context, t *testing.T, old *redispr
 	t.Helper()
 	next := c.replicaOf(old)
 	must(t, c.admin[next].Do(ctx, "cluster", "failover", "takeover").Err())
-	_, err := c.WaitNewMaster(ctx, keyname.Shards[slices.Index(c.Members(), old)].Tag, old)
+	_, err := c.WaitNewMaster(ctx, stored.Shards[slices.Index(c.Members(), old)].Tag, old)
 	must(t, err)
 	return next
 }
@@ -227,11 +227,11 @@ func TestBareMajoritySurvivesShardFailover(t *testing.T) {
 		leases[key] = c.bareMajority(ctx, t, holder, key)
 	}
 	must(t, old.Kill())
-	next, stored := c.admin[c.takeOver(ctx, t, old)], shardPrefix+keyname.Shards[0].Tag
-	if n := next.Exists(ctx, stored+"missing", stored+"taken").Val(); n != 0 {
+	next, tagged := c.admin[c.takeOver(ctx, t, old)], shardPrefix+stored.Shards[0].Tag
+	if n := next.Exists(ctx, tagged+"missing", tagged+"taken").Val(); n != 0 {
 		t.Fatalf("the replica has %d of the locks", n)
 	}
-	must(t, next.Set(ctx, stored+"taken", "competitor", time.Minute).Err())
+	must(t, next.Set(ctx, tagged+"taken", "competitor", time.Minute).Err())
 	for _, l := range []*redlock.Locker{holder, other} {
 		poll.NoError(ctx, t, func() error {
 			seen, err := l.Inspect(ctx, "unused")

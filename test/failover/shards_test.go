@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -74,7 +74,7 @@ func waitInQueue(t *testing.T, l *redlock.Locker, key string) {
 
 // These names are a stored format.
 func testShardFormat(ctx context.Context, t *testing.T, c shardedCluster) {
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		if slot, err := c.admin[c.Members()[0]].ClusterKeySlot(ctx, shard.Tag).Result(); int(slot) != shard.Slot {
 			t.Errorf("%v is in slot %d: %v", shard, slot, err)
 		}
@@ -91,7 +91,7 @@ func testShardFormat(ctx context.Context, t *testing.T, c shardedCluster) {
 
 func testShardKeysWithBraces(ctx context.Context, t *testing.T, c shardedCluster) {
 	a, b := c.newLocker(ctx, t, ""), c.newLocker(ctx, t, "")
-	for i, braces := range []string{"{user}", "{}", "{", "}", "}{", keyname.Shards[1].Tag} {
+	for i, braces := range []string{"{user}", "{}", "{", "}", "}{", stored.Shards[1].Tag} {
 		key := fmt.Sprint(braces, "braces", i)
 		lease, err := a.Acquire(ctx, key)
 		must(t, err)
@@ -102,7 +102,7 @@ func testShardKeysWithBraces(ctx context.Context, t *testing.T, c shardedCluster
 		}
 		must(t, lease.Release(ctx))
 	}
-	for _, reserved := range []string{"k:queue:{}", "k:fence:{lock:k}", "}:fence", keyname.Marker} {
+	for _, reserved := range []string{"k:queue:{}", "k:fence:{lock:k}", "}:fence", stored.Marker} {
 		if _, err := a.TryAcquire(ctx, reserved); !errors.Is(err, redlock.ErrInvalid) {
 			t.Errorf("%q: %v, want ErrInvalid", reserved, err)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -46,7 +46,7 @@ func TestMiniredisNeedsMarkerOnlyWithStrict(t *testing.T) {
 			if errors.Is(err, redlock.ErrNoQuorum) != strict || (err == nil) == strict {
 				t.Errorf("first use: got %v", err)
 			}
-			if keys := server.Keys(); slices.Contains(keys, cfg.KeyPrefix+keyname.Marker) && !strict {
+			if keys := server.Keys(); slices.Contains(keys, cfg.KeyPrefix+stored.Marker) && !strict {
 				t.Errorf("got the keys %q", keys)
 			}
 		})

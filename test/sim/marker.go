@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // markerKey is the name of the key that clients keep on each node.
-const markerKey = prefix + keyname.Marker
+const markerKey = prefix + stored.Marker
 
 // A markerRequest is the part of a request that concerns the marker: the probe
 // that ends a batch, or a swap.

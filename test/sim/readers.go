@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -33,7 +33,7 @@ func (d data) locks() iter.Seq[entry] {
 // reports whether every call returned true.
 func (d data) eachEntry(name string, v nodetest.Value, yield func(entry) bool) bool {
 	// Decoding at the Unix epoch keeps the readers that have expired.
-	readers, shared := roster.Parse(roster.ReadersHeader, v.Text, v.Until)
+	readers, shared := stored.ParseRoster(stored.ReadersHeader, v.Text, v.Until)
 	if token := redlock.Token(v.Text); !shared && token != backend.Reserved {
 		return yield(entry{name, token, v.Until, d.counts[name]})
 	}

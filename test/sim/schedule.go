@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -118,7 +117,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 		}
 	case run != nil && errors.Is(err, redlock.ErrLost):
 		run.succeeded = false // no call may skip the job because of this run
-	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
+	case s.ensure > 0 && released && run.succeeded && w.isRecorded(stored.JobSuccess, finished):
 		run.until, run.ended = earliestEnd(started, s.ensure*9/10), finished
 	case errors.Is(err, jobs.ErrSkipped):
 		w.count("job skipped")
@@ -138,7 +137,7 @@ func (w *world) startRun(c *client, begun, called time.Duration) *jobRun {
 	}
 	if w.plan.schedule.ensure > 0 {
 		begun = w.now
-	} else if !slices.ContainsFunc(w.plan.Faults, Fault.damagesRecords) || w.isRecorded(keyname.JobStart, called) {
+	} else if !slices.ContainsFunc(w.plan.Faults, Fault.damagesRecords) || w.isRecorded(stored.JobStart, called) {
 		run.until = earliestEnd(called, w.plan.schedule.once)
 	}
 	for _, earlier := range w.runs {
@@ -167,7 +166,7 @@ func (w *world) isRecorded(suffix string, since time.Duration) bool {
 	lacking := 0
 	for _, n := range w.nodes {
 		v, _ := n.data.Find(prefix+jobKey+suffix, n.time())
-		r, ok := jobrecord.Parse(v.Text, time.Duration(v.Until-n.time().UnixMilli())*time.Millisecond)
+		r, ok := stored.ParseJobRecord(v.Text, time.Duration(v.Until-n.time().UnixMilli())*time.Millisecond)
 		if !ok || r.Age > w.now-since+time.Millisecond || slices.ContainsFunc(w.plan.Faults, func(f Fault) bool { return f.Node == n.id && f.damagesRecords() }) {
 			lacking++
 		}

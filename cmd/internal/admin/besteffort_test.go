@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
@@ -89,5 +89,5 @@ func TestInitWritesOnlyWithoutBestEffort(t *testing.T) {
 	}
 
 	prog.Check(t, cli.ExitOK, "written", with("init")...)
-	clitest.CheckCopies(t, clients, keyname.Marker, 3)
+	clitest.CheckCopies(t, clients, stored.Marker, 3)
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -26,9 +25,9 @@ const hourMS = 3600_000
 // setRoster stores a roster whose entries last an hour.
 func setRoster(t *testing.T, c *redis.Client, key, header string, texts ...string) {
 	t.Helper()
-	var r roster.Roster
+	var r stored.Roster
 	for _, text := range texts {
-		r.Entries = append(r.Entries, roster.Entry{Deadline: hourMS, Text: text})
+		r.Entries = append(r.Entries, stored.RosterEntry{Deadline: hourMS, Text: text})
 	}
 	value, pttl := r.Format(header)
 	redisproc.SetKey(t, c, key, value, time.Duration(pttl)*time.Millisecond)
@@ -39,9 +38,9 @@ func setWaiters(t *testing.T, c *redis.Client, key string, names ...string) {
 	t.Helper()
 	var texts []string
 	for i, name := range names {
-		texts = append(texts, roster.Waiter{Ticket: int64(i), ID: "id." + name, Name: name}.String())
+		texts = append(texts, stored.Waiter{Ticket: int64(i), ID: "id." + name, Name: name}.String())
 	}
-	setRoster(t, c, node.QueueKey(key), roster.QueueHeader, texts...)
+	setRoster(t, c, node.QueueKey(key), stored.QueueHeader, texts...)
 	redisproc.SetKey(t, c, "quorumlock:waiting", "1", time.Hour)
 }
 
@@ -133,7 +132,7 @@ func TestLocksAndFreeAcceptAnyBraces(t *testing.T) {
 	for _, key := range []string{"a}b", "{}x", "a{b", "}{"} {
 		for _, c := range clients {
 			redisproc.SetKey(t, c, key, "0f8fad5b-d9cb-469f-a165-70867728950e", time.Hour)
-			redisproc.SetKey(t, c, keyname.Counter(key), "7", time.Hour)
+			redisproc.SetKey(t, c, stored.Counter(key), "7", time.Hour)
 			setWaiters(t, c, key, "batch")
 		}
 		if l := listLocks(t, urls, "-match", key); len(l.Locks) != 1 || !l.Locks[0].Held || len(l.Locks[0].Waiters) != 1 {
@@ -151,12 +150,12 @@ func TestLocksAndFreeAcceptAnyBraces(t *testing.T) {
 
 func TestLocksCountsVotesForEachReader(t *testing.T) {
 	clients, urls := redisproc.StartRedis(t)
-	setRoster(t, clients[0], "k", roster.ReadersHeader, mine)
-	setRoster(t, clients[1], "k", roster.ReadersHeader, theirs)
+	setRoster(t, clients[0], "k", stored.ReadersHeader, mine)
+	setRoster(t, clients[1], "k", stored.ReadersHeader, theirs)
 	if l := listLocks(t, urls).Locks; len(l) != 1 || l[0].Held || l[0].Votes != 1 || len(l[0].Readers) != 2 {
 		t.Errorf("readers without a majority: got %+v", l)
 	}
-	setRoster(t, clients[2], "k", roster.ReadersHeader, mine)
+	setRoster(t, clients[2], "k", stored.ReadersHeader, mine)
 	if l := listLocks(t, urls).Locks; len(l) != 1 || !l[0].Held || l[0].Votes != 2 || l[0].Readers[0].Held || !l[0].Readers[1].Held {
 		t.Errorf("one reader with a majority: got %+v", l)
 	}
@@ -198,7 +197,7 @@ func TestLocksMatchesQueuesByTheirLock(t *testing.T) {
 
 func TestLocksEscapesNamesOfReadersAndWaiters(t *testing.T) {
 	clients, urls := redisproc.StartRedis(t)
-	setRoster(t, clients[0], "k", roster.ReadersHeader, theirs+" a\x1b[2J\tb")
+	setRoster(t, clients[0], "k", stored.ReadersHeader, theirs+" a\x1b[2J\tb")
 	setWaiters(t, clients[0], "k", "c\x1b[2J\rd")
 	prog.Check(t, cli.ExitOK, "reader a?[2J?b", "locks", "-nodes", urls[0])
 	prog.Check(t, cli.ExitOK, "to write: c?[2J?d", "locks", "-nodes", urls[0])
@@ -275,7 +274,7 @@ func TestFreeKeepsReaderThatArrivesLater(t *testing.T) {
 func TestFreeReadersScriptSetsTTLAndKeepsOtherValues(t *testing.T) {
 	clients, _ := redisproc.StartRedis(t)
 	c, lock := clients[0], foundLock{Key: "k", kind: keyReaders, Readers: []foundReader{{token: mine}}}
-	both, _ := roster.Roster{Entries: []roster.Entry{{Deadline: 9 * hourMS, Text: mine}, {Deadline: hourMS, Text: theirs}}}.Format(roster.ReadersHeader)
+	both, _ := stored.Roster{Entries: []stored.RosterEntry{{Deadline: 9 * hourMS, Text: mine}, {Deadline: hourMS, Text: theirs}}}.Format(stored.ReadersHeader)
 	for value, ttl := range map[string]time.Duration{both: 0, mine: time.Hour, "1" + both[1:]: time.Hour} {
 		redisproc.SetKey(t, c, "k", value, ttl)
 		if n, err := lock.release(t.Context(), c, "k").Int(); n != 0 || err != nil || c.Get(t.Context(), "k").Val() != value {

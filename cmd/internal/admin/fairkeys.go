@@ -3,22 +3,21 @@ package admin
 import (
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // isFlagKey reports whether key is named like the flag key of Config.Fair, which exists while any
 // lock under its prefix has waiters.
-func isFlagKey(key string) bool { return strings.HasSuffix(key, keyname.Flag) }
+func isFlagKey(key string) bool { return strings.HasSuffix(key, stored.Flag) }
 
 // isFairKey reports whether key is named like one that Config.Fair stores beside the locks: a lock's
 // queue, or the key that exists while any lock under a prefix has waiters.
-func isFairKey(key string) bool { return isFlagKey(key) || keyname.QueueOwner(key) != "" }
+func isFairKey(key string) bool { return isFlagKey(key) || stored.QueueOwner(key) != "" }
 
 // roster decodes k's value as the kind of roster that header names: readers or waiters. It reports false
 // for any other value. The caller must ensure that k has a TTL, which shows which entries have expired.
-func (k storedKey) roster(header string) (roster.Roster, bool) {
-	return roster.Parse(header, k.value, k.ttl.Milliseconds())
+func (k storedKey) roster(header string) (stored.Roster, bool) {
+	return stored.ParseRoster(header, k.value, k.ttl.Milliseconds())
 }
 
 // isRoster reports whether k's value is a roster of the kind that header names: readers or waiters.

@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/expiry"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -30,7 +28,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 	}
 	found := map[lockID]*foundLock{}
 	queues := map[string]waiterSet{}         // by lock
-	records := map[string]jobrecord.Copies{} // by their own key
+	records := map[string]stored.JobCopies{} // by their own key
 	others := make([]int, len(set.all))
 	var mu sync.Mutex // guards found, queues, records and l.hasShardTags
 	errs := cli.FanOut(len(set.all), func(i int) error {
@@ -42,7 +40,7 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if _, tagged := keyname.RemoveAnyTag(k.key); tagged && !k.shard.IsShard() {
+			if _, tagged := stored.RemoveAnyTag(k.key); tagged && !k.shard.IsShard() {
 				l.hasShardTags = true
 			}
 			switch {
@@ -51,12 +49,12 @@ func findLocks(ctx context.Context, set directNodes, keys keySource, all bool) l
 				others[i]++
 			case id.kind == keyRecord:
 				if records[k.key] == nil {
-					records[k.key] = make(jobrecord.Copies, len(set.all))
+					records[k.key] = make(stored.JobCopies, len(set.all))
 				}
 				records[k.key][i] = k.record()
 				records[k.key][i].Age -= time.Since(l.Asked) // scans reach the key at different times
 			case id.kind == keyQueue:
-				lock := keyname.QueueOwner(k.key)
+				lock := stored.QueueOwner(k.key)
 				if queues[lock] == nil {
 					queues[lock] = waiterSet{}
 				}
@@ -148,7 +146,7 @@ func (l *lockList) addLock(f foundLock) {
 func (l lockList) countCopies(ttlByNode map[int]time.Duration) quorumStatus {
 	ttls := slices.Collect(maps.Values(ttlByNode))
 	t := quorumStatus{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
-	if ttl := expiry.OfQuorum(ttls, l.Quorum); ttl != noTTL {
+	if ttl := stored.QuorumTTL(ttls, l.Quorum); ttl != noTTL {
 		t.LeftMS = cli.Millis(ttl)
 	}
 	possible := 0
@@ -169,7 +167,7 @@ const maxSimilar = 10
 func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []string) {
 	patterns = slices.Compact(patterns)
 	for _, pattern := range patterns {
-		patterns = append(patterns, keyname.RecordPattern(pattern))
+		patterns = append(patterns, stored.RecordPattern(pattern))
 	}
 	keys := matchingKeys(patterns...)
 	similar := findLocks(ctx, set, keys, false)

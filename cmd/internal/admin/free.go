@@ -15,8 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // deleteIfEqual is a script that deletes KEYS[1] if it still holds ARGV[1] and has a TTL.
@@ -86,7 +85,7 @@ func (s lockSettings) fullKey() string {
 	}
 	// Other tools show a key with its shard's tag. The locks command escapes a key that contains one.
 	if !wasQuoted && slices.ContainsFunc(s.nodes.all, func(n cli.Node) bool { return n.Shard.IsShard() }) {
-		key, _ = keyname.RemoveAnyTag(key)
+		key, _ = stored.RemoveAnyTag(key)
 	}
 	return key
 }
@@ -129,7 +128,7 @@ func (s lockSettings) findKey(ctx context.Context) lockList {
 	l := s.findLockOrJob(ctx, key)
 	if l.empty() {
 		patterns := []string{suffixPattern(unquoteKey(s.key))}
-		if untagged, ok := keyname.RemoveAnyTag(key); ok {
+		if untagged, ok := stored.RemoveAnyTag(key); ok {
 			patterns = append(patterns, escapeGlob(untagged))
 		}
 		l.findSimilar(ctx, s.nodes, patterns)
@@ -261,8 +260,8 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 				return errs[i]
 			}
 			err := s.nodes.onMasters(ctx, i, lease.Key, func(c server) error {
-				stored, err := c.locate(ctx, lease.Key)
-				for _, name := range stored {
+				storedNames, err := c.locate(ctx, lease.Key)
+				for _, name := range storedNames {
 					n, err := lease.release(ctx, c.Client, name).Int()
 					if err != nil {
 						return err
@@ -291,15 +290,15 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 
 // release removes the lease or the readers of f from the key named stored on one server. The
 // command's result is 1 if the key had any, and 0 otherwise.
-func (f foundLock) release(ctx context.Context, c *redis.Client, stored string) *redis.Cmd {
+func (f foundLock) release(ctx context.Context, c *redis.Client, storedName string) *redis.Cmd {
 	if f.kind != keyReaders {
-		return c.Eval(ctx, deleteIfEqual, []string{stored}, f.token)
+		return c.Eval(ctx, deleteIfEqual, []string{storedName}, f.token)
 	}
-	args := []any{roster.ReadersHeader}
+	args := []any{stored.ReadersHeader}
 	for _, r := range f.Readers {
 		args = append(args, r.token)
 	}
-	return c.Eval(ctx, freeReaders, []string{stored}, args...)
+	return c.Eval(ctx, freeReaders, []string{storedName}, args...)
 }
 
 // readConfirmation reads a line from stdin and reports whether it is "y" or "yes". It

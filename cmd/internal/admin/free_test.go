@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -307,7 +307,7 @@ func TestMissingPrefixSuggestsKeyOnOneSlot(t *testing.T) {
 // A shard's tag follows the prefix, which the refusal advises to leave out.
 func TestFreeSeparatesTwoReadingsOnShards(t *testing.T) {
 	c, url := startCluster(t)
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		for key, token := range map[string]string{"p:k": mine, "p:p:k": theirs} {
 			if err := c.Set(t.Context(), shard.AddTag("p:", key), token, time.Hour).Err(); err != nil {
 				t.Fatal(err)

@@ -9,8 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 var errRecordRemains = errors.New("the job's record may remain, and clients restore it from a single node: retry when all nodes reply")
@@ -19,7 +18,7 @@ var errRecordRemains = errors.New("the job's record may remain, and clients rest
 // job named key, unless a lock has that name. If there is no such job, and key exists as another
 // job's claim or record, it is that job. It reads nothing if found lacks a quorum.
 func (s lockSettings) findJob(ctx context.Context, key string, found lockList) lockList {
-	owner, isClaim := strings.CutSuffix(key, keyname.JobHold)
+	owner, isClaim := strings.CutSuffix(key, stored.JobHold)
 	isLock := len(found.Locks) > 0
 	if found.lacksQuorum() || isLock && !isClaim {
 		return lockList{}
@@ -83,7 +82,7 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 func (l lockList) containsCopy(k storedKey) bool {
 	id := k.record().ID
 	for _, r := range []*foundRecord{l.Jobs[0].Start, l.Jobs[0].Success} {
-		if r != nil && id != "" && slices.ContainsFunc(r.copies, func(c jobrecord.Record) bool { return c.ID == id }) {
+		if r != nil && id != "" && slices.ContainsFunc(r.copies, func(c stored.JobRecord) bool { return c.ID == id }) {
 			return true
 		}
 	}

@@ -1,5 +1,5 @@
 -- Removes shared leases from the roster of a lock, and keeps all other readers.
--- Package internal/roster documents the format. It is safe to run twice.
+-- internal/stored/roster.go documents the format. It is safe to run twice.
 --
 -- KEYS[1] is the lock, ARGV[1] the header of a roster of readers, and the other ARGV
 -- are the tokens to remove. It returns 1 if it removed any, and 0 if the key has none

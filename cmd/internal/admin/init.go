@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/configflag"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -235,7 +235,7 @@ func (r initResult) status(err error, interrupted bool) int {
 // text formats r for a terminal.
 func (r initResult) text() string {
 	var b, reasons strings.Builder
-	fmt.Fprintf(&b, "marker key %s, %s\n\n", quoteKey(keyname.Excerpt(r.Settings.Prefix+keyname.Marker)), r.Settings.text())
+	fmt.Fprintf(&b, "marker key %s, %s\n\n", quoteKey(stored.Excerpt(r.Settings.Prefix+stored.Marker)), r.Settings.text())
 	w := new(table)
 	fmt.Fprintln(w, "  node\tmarker\tvotes")
 	for _, n := range r.Nodes {

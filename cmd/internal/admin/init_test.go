@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -19,7 +19,7 @@ import (
 func TestInitSkipsQuarantineOnlyIfUnused(t *testing.T) {
 	t.Parallel()
 	clients, urls := redisproc.StartRedis(t)
-	const key = "app:" + keyname.Marker
+	const key = "app:" + stored.Marker
 	with := func(args ...string) []string {
 		return append(args, "-nodes", patientNodes(urls...), "-prefix", "app:", "-max-ttl", "1h")
 	}
@@ -105,7 +105,7 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 	clients, urls := redisproc.StartRedis(t)
 	missing := filepath.Join(t.TempDir(), "missing")
 	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", patientNodes(append(urls, "unix://"+missing)...))
-	clitest.CheckCopies(t, clients, keyname.Marker, 0)
+	clitest.CheckCopies(t, clients, stored.Marker, 0)
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init")
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init", "-nodes", "spawn:3")
 }
@@ -113,7 +113,7 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 func TestLocksAndFreeSkipMarker(t *testing.T) {
 	t.Parallel()
 	clients, urls := redisproc.StartRedis(t)
-	const key = "app:" + keyname.Marker
+	const key = "app:" + stored.Marker
 	redisproc.SetKey(t, clients[0], key, mine, time.Hour) // only its name tells it from a lock
 	for _, flags := range [][]string{{}, {"-all"}, {"-match", key}, {"-match", "marker"}} {
 		if text := prog.Check(t, cli.ExitOK, "", append([]string{"locks", "-nodes", urls[0]}, flags...)...); text != "no locks" {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -83,7 +83,7 @@ func (s initSettings) findSkips(ctx context.Context, nodes []redlock.Node, direc
 
 // readMarker returns nil if node i has a marker key, and an error that wraps redis.Nil if it has none.
 func (n directNodes) readMarker(ctx context.Context, i int) error {
-	key := n.prefix + keyname.Marker
+	key := n.prefix + stored.Marker
 	return n.onMasters(ctx, i, key, func(c server) error { return c.Get(ctx, c.shard.AddTag(n.prefix, key)).Err() })
 }
 

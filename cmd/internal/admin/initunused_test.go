@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -108,9 +108,9 @@ func TestInitUnusedRefusesAfterMajorityRestarted(t *testing.T) {
 
 	// A quarantine that has started is not ended either.
 	prog.Check(t, cli.ExitOK, "1 of 3 nodes vote now", d.flags("init")...)
-	marker := servers[1].Do("get", "app:"+keyname.Marker)
+	marker := servers[1].Do("get", "app:"+stored.Marker)
 	d.initUnused(cli.ExitProblems, "ends by itself in ")
-	if got := servers[1].Do("get", "app:"+keyname.Marker); got != marker {
+	if got := servers[1].Do("get", "app:"+stored.Marker); got != marker {
 		t.Errorf("marker changed from %q to %q", marker, got)
 	}
 
@@ -176,9 +176,9 @@ func TestInitUnusedTellsLocksFromOtherKeys(t *testing.T) {
 			}
 		}, false},
 		"data and companions": {"", func(_ deployment, s *redisproc.TestServer) {
-			s.Do("set", "other:"+keyname.Marker, mine, "ex", 3600)
-			s.Do("set", keyname.Counter("k"), 7, "ex", 3600)
-			s.Do("set", keyname.Flag, 1, "ex", 3600)
+			s.Do("set", "other:"+stored.Marker, mine, "ex", 3600)
+			s.Do("set", stored.Counter("k"), 7, "ex", 3600)
+			s.Do("set", stored.Flag, 1, "ex", 3600)
 			s.Do("set", "cached", "text", "ex", 3600)
 			s.Do("set", "id", mine)
 			s.Do("hset", "hash", "a", "b")
@@ -192,7 +192,7 @@ func TestInitUnusedTellsLocksFromOtherKeys(t *testing.T) {
 			} else {
 				d.initUnusedSilently()
 			}
-			if got := servers[0].Has(tc.prefix + keyname.Marker); got == tc.isLock {
+			if got := servers[0].Has(tc.prefix + stored.Marker); got == tc.isLock {
 				t.Errorf("has a marker: %t", got)
 			}
 		})

@@ -6,8 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // A foundJob holds the records of a job that the nodes store. Start or Success may be nil, not both.
@@ -26,25 +25,25 @@ type foundRecord struct {
 	Name   string  `json:"name,omitempty"` // Config.Name (usually the host) of the client that ran the job
 	Votes  int     `json:"votes"`          // number of nodes that store this record
 
-	copies jobrecord.Copies // the record on each node, by index; some may be older or missing
+	copies stored.JobCopies // the record on each node, by index; some may be older or missing
 }
 
 // record decodes k as the record of a job's last start or success. It returns zero for any other key.
-func (k storedKey) record() (r jobrecord.Record) {
-	if keyname.RecordOwner(k.key) != "" {
-		r, _ = jobrecord.Parse(k.value, k.ttl)
+func (k storedKey) record() (r stored.JobRecord) {
+	if stored.RecordOwner(k.key) != "" {
+		r, _ = stored.ParseJobRecord(k.value, k.ttl)
 	}
 	return r
 }
 
 // jobKeys selects the records and the claim of the job that has the given key.
 func jobKeys(key string) keySource {
-	return keySource{key, namedKeys(key+keyname.JobStart, key+keyname.JobSuccess, key+keyname.JobHold).read}
+	return keySource{key, namedKeys(key+stored.JobStart, key+stored.JobSuccess, key+stored.JobHold).read}
 }
 
 // newFoundRecord returns the latest record among copies, or nil if there is none. It adds elapsed to
 // the record's age.
-func newFoundRecord(copies jobrecord.Copies, elapsed time.Duration) *foundRecord {
+func newFoundRecord(copies stored.JobCopies, elapsed time.Duration) *foundRecord {
 	r := copies.Latest()
 	if !r.Exists() {
 		return nil
@@ -59,13 +58,13 @@ func newFoundRecord(copies jobrecord.Copies, elapsed time.Duration) *foundRecord
 }
 
 // addJobs fills l.Jobs from records, which maps each record's key to its copies, aged as of l.Asked.
-func (l *lockList) addJobs(records map[string]jobrecord.Copies) {
+func (l *lockList) addJobs(records map[string]stored.JobCopies) {
 	keys, elapsed := map[string]bool{}, time.Since(l.Asked)
 	for name := range records {
-		keys[keyname.RecordOwner(name)] = true
+		keys[stored.RecordOwner(name)] = true
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
-		starts, successes := records[key+keyname.JobStart], records[key+keyname.JobSuccess]
+		starts, successes := records[key+stored.JobStart], records[key+stored.JobSuccess]
 		start := newFoundRecord(starts, elapsed)
 		if start != nil {
 			start.AgeMS = cli.Millis(successes.Latest().AgeOfStart(starts.Latest().Age) + elapsed)

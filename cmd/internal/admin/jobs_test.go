@@ -4,8 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func TestJobListTellsProlongedStartFromLaterRun(t *testing.T) {
@@ -18,9 +17,9 @@ func TestJobListTellsProlongedStartFromLaterRun(t *testing.T) {
 		{time.Hour, 0, time.Minute, time.Minute}, // a run with a shorter period
 	} {
 		l := lockList{Asked: time.Now()}
-		l.addJobs(map[string]jobrecord.Copies{
-			"job" + keyname.JobStart:   {{ID: "A", Hold: c.hold, Age: time.Hour - c.recorded}},
-			"job" + keyname.JobSuccess: {{ID: "B", Hold: c.hold, Age: time.Hour, Took: c.took}},
+		l.addJobs(map[string]stored.JobCopies{
+			"job" + stored.JobStart:   {{ID: "A", Hold: c.hold, Age: time.Hour - c.recorded}},
+			"job" + stored.JobSuccess: {{ID: "B", Hold: c.hold, Age: time.Hour, Took: c.took}},
 		})
 		if got := time.Duration(l.Jobs[0].Success.AgeMS-l.Jobs[0].Start.AgeMS) * ms; (got - c.want).Abs() > ms {
 			t.Errorf("%+v: the start is listed %v after the success", c, got)

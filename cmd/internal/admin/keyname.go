@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 var shellSafe = regexp.MustCompile(`^[\pL\pN_:./@%+,-]+$`)
@@ -33,7 +33,7 @@ func quoteForShell(text string) string {
 // needsEscaping reports whether key is unprintable, or looks like a flag, another key's quoted
 // name or a shard's copy of another key, so that shell quoting alone is not enough.
 func needsEscaping(key string) bool {
-	_, tagged := keyname.RemoveAnyTag(key)
+	_, tagged := stored.RemoveAnyTag(key)
 	return tagged || strings.HasPrefix(key, "-") || !utf8.ValidString(key) ||
 		strings.ContainsFunc(key, func(r rune) bool { return !strconv.IsPrint(r) }) ||
 		unquoteKey(key) != key

@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // confusableKeys returns keys that are quoted forms of each other, up to three levels deep.
 func confusableKeys() []string {
-	keys := []string{"", "k", "-x", "a b", "it's", "a\n", "\xff", `\`, `"`, "'", "*", "p:k", keyname.Shards[0].Tag + "k"}
+	keys := []string{"", "k", "-x", "a b", "it's", "a\n", "\xff", `\`, `"`, "'", "*", "p:k", stored.Shards[0].Tag + "k"}
 	for level := keys; len(keys) < 500; {
 		var next []string
 		for _, key := range level {
@@ -26,7 +26,7 @@ func confusableKeys() []string {
 // checkNames checks that free, under any prefix that key has, and locks -match take arg for key.
 func checkNames(t *testing.T, arg, key string) {
 	t.Helper()
-	shards := directNodes{all: []cli.Node{{Shard: keyname.Shards[0]}}}
+	shards := directNodes{all: []cli.Node{{Shard: stored.Shards[0]}}}
 	for _, prefix := range []string{"", key[:len(key)/2], key[:min(len(key), 2)], key} {
 		if got := (lockSettings{nodes: shards, key: arg, prefix: cli.Prefix{Text: prefix}}).fullKey(); got != key {
 			t.Errorf("with the prefix %q, free takes %s for %q, want %q", prefix, arg, got, key)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // truncatedLen is the length to which application data is truncated. Every lock token and job
@@ -24,11 +24,11 @@ type keyReader struct {
 }
 
 // read calls r.visit for each named key that exists and is readable, and returns the first error.
-func (r *keyReader) read(ctx context.Context, stored []string) error {
+func (r *keyReader) read(ctx context.Context, storedNames []string) error {
 	if r.lacksGetRange {
-		return r.readWhole(ctx, stored, nil)
+		return r.readWhole(ctx, storedNames, nil)
 	}
-	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd {
+	replies, err := r.query(ctx, storedNames, func(p redis.Pipeliner, name string) *redis.StringCmd {
 		return p.GetRange(ctx, name, 0, truncatedLen-1)
 	})
 	if err != nil {
@@ -63,8 +63,8 @@ func (r *keyReader) read(ctx context.Context, stored []string) error {
 // readWhole reads the named keys in full with GET, calls r.visit for each that exists, and returns
 // the first error. rejected holds the keys on which GETRANGE has failed. If GET can read one of
 // them, the cause was the command, so it sets r.lacksGetRange.
-func (r *keyReader) readWhole(ctx context.Context, stored []string, rejected map[string]bool) (first error) {
-	replies, err := r.query(ctx, stored, func(p redis.Pipeliner, name string) *redis.StringCmd { return p.Get(ctx, name) })
+func (r *keyReader) readWhole(ctx context.Context, storedNames []string, rejected map[string]bool) (first error) {
+	replies, err := r.query(ctx, storedNames, func(p redis.Pipeliner, name string) *redis.StringCmd { return p.Get(ctx, name) })
 	if err != nil {
 		return err
 	}
@@ -94,10 +94,10 @@ type keyReply struct {
 }
 
 // query reads each key's value, with get, and its TTL in one pipeline. It returns only connection errors.
-func (r *keyReader) query(ctx context.Context, stored []string, get func(redis.Pipeliner, string) *redis.StringCmd) ([]keyReply, error) {
+func (r *keyReader) query(ctx context.Context, storedNames []string, get func(redis.Pipeliner, string) *redis.StringCmd) ([]keyReply, error) {
 	p := r.Pipeline()
-	replies := make([]keyReply, len(stored))
-	for i, name := range stored {
+	replies := make([]keyReply, len(storedNames))
+	for i, name := range storedNames {
 		replies[i] = keyReply{name, get(p, name), p.PTTL(ctx, name)}
 	}
 	if _, err := p.Exec(ctx); isConnectionError(err) {
@@ -123,7 +123,7 @@ func (r *keyReader) visitIfExists(k keyReply) {
 }
 
 func hasRosterHeader(value string) bool {
-	return strings.HasPrefix(value, roster.ReadersHeader) || strings.HasPrefix(value, roster.QueueHeader)
+	return strings.HasPrefix(value, stored.ReadersHeader) || strings.HasPrefix(value, stored.QueueHeader)
 }
 
 func isWrongType(err error) bool { return err != nil && redis.HasErrorPrefix(err, "WRONGTYPE") }

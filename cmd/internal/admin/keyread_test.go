@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // counter returns a field of INFO stats.
@@ -48,11 +48,11 @@ func TestScanAgreesWithAndWithoutGetRange(t *testing.T) {
 	servers = append(servers, renamed)
 	d.nodes += ",redis://" + renamed.Addr()
 
-	var readers roster.Roster
+	var readers stored.Roster
 	for i := range 30 {
-		readers.Entries = append(readers.Entries, roster.Entry{Deadline: time.Hour.Milliseconds(), Text: fmt.Sprint(theirs, " reader-", i)})
+		readers.Entries = append(readers.Entries, stored.RosterEntry{Deadline: time.Hour.Milliseconds(), Text: fmt.Sprint(theirs, " reader-", i)})
 	}
-	list, _ := readers.Format(roster.ReadersHeader)
+	list, _ := readers.Format(stored.ReadersHeader)
 	values := map[string]string{
 		"readers": list, "lease": theirs + " " + strings.Repeat("n", 128), "redsync": strings.Repeat("A", 22) + "==",
 		"page": strings.Repeat("x", 2000), "empty": "",

@@ -11,16 +11,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/foreign"
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 var (
 	// leaseToken matches a quorumlock token and captures the holder's name.
 	leaseToken   = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
-	counterKey   = regexp.MustCompile(`(?s)[{}].*` + keyname.CounterMark + `(:[0-7]{6})?$|` + keyname.CounterMark + `:\{.*\}$`)
+	counterKey   = regexp.MustCompile(`(?s)[{}].*` + stored.CounterMark + `(:[0-7]{6})?$|` + stored.CounterMark + `:\{.*\}$`)
 	counterValue = regexp.MustCompile(`^\d+$`)
 )
 
@@ -31,7 +29,7 @@ const noTTL = time.Duration(1<<63 - 1)
 type storedKey struct {
 	key    string        // the name with its prefix, but without a shard's tag
 	stored string        // the name on the server
-	shard  keyname.Shard // the shard that it was read from; zero on other nodes
+	shard  stored.Shard  // the shard that it was read from; zero on other nodes
 	value  string        // the key's contents; empty if not a string; application data is truncated
 	ttl    time.Duration // remaining time, or noTTL
 }
@@ -58,9 +56,9 @@ func (k storedKey) kind() keyKind {
 		return keyOther
 	case k.value == string(node.Reserved):
 		return keyReserved
-	case k.isRoster(roster.ReadersHeader):
+	case k.isRoster(stored.ReadersHeader):
 		return keyReaders
-	case k.isRoster(roster.QueueHeader) && keyname.QueueOwner(k.key) != "":
+	case k.isRoster(stored.QueueHeader) && stored.QueueOwner(k.key) != "":
 		return keyQueue
 	case len(k.value) >= truncatedLen:
 		return keyOther
@@ -70,7 +68,7 @@ func (k storedKey) kind() keyKind {
 		return keyRecord
 	case leaseToken.MatchString(k.value):
 		return keyLease
-	case foreign.IsLock(k.value):
+	case stored.IsForeignLock(k.value):
 		return keyForeign
 	case counterKey.MatchString(k.key) && counterValue.MatchString(k.value):
 		return keyCounter
@@ -113,19 +111,19 @@ func matchingKeys(patterns ...string) keySource {
 func matchingLocks(prefix, glob string) keySource {
 	pattern := escapeGlob(prefix) + glob
 	var routeKey string
-	if keyname.HasHashTag(prefix) { // all keys with this prefix share its slot
+	if stored.HasHashTag(prefix) { // all keys with this prefix share its slot
 		routeKey = prefix
 	}
 	return keySource{routeKey: routeKey, read: func(ctx context.Context, c server, visit func(storedKey)) error {
 		err := matchingKeys(pattern).read(ctx, c, func(k storedKey) {
-			if k.kind() != keyQueue || glob == "*" && strings.HasPrefix(keyname.QueueOwner(k.key), prefix) {
+			if k.kind() != keyQueue || glob == "*" && strings.HasPrefix(stored.QueueOwner(k.key), prefix) {
 				visit(k)
 			}
 		})
 		if glob == "*" || isConnectionError(err) {
 			return err
 		}
-		companions := append(keyname.QueuePatterns(pattern), keyname.RecordPattern(pattern))
+		companions := append(stored.QueuePatterns(pattern), stored.RecordPattern(pattern))
 		queueErr := matchingKeys(companions...).read(ctx, c, func(k storedKey) {
 			if kind := k.kind(); kind == keyQueue || kind == keyRecord {
 				visit(k)
@@ -141,15 +139,15 @@ func matchingLocks(prefix, glob string) keySource {
 // namedKeys selects the keys with exactly these names, which must share a Cluster slot.
 func namedKeys(keys ...string) keySource {
 	return keySource{keys[0], func(ctx context.Context, c server, visit func(storedKey)) error {
-		stored, err := c.locate(ctx, keys...)
+		storedNames, err := c.locate(ctx, keys...)
 		r := keyReader{server: c, visit: visit}
-		return cmp.Or(err, r.read(ctx, stored))
+		return cmp.Or(err, r.read(ctx, storedNames))
 	}}
 }
 
 // isMarkerKey reports whether key is a marker key under some prefix. A plain client's claims on a
 // Cluster of one shard have such names too.
-func isMarkerKey(key string) bool { return strings.HasSuffix(key, keyname.Marker) }
+func isMarkerKey(key string) bool { return strings.HasSuffix(key, stored.Marker) }
 
 // isConnectionError reports whether err is an error other than a server's reply.
 func isConnectionError(err error) bool { return err != nil && !errors.As(err, new(redis.Error)) }

@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // lockScanTimeout limits init's search for locks, which may have to pass millions of other keys.
@@ -41,9 +40,9 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 			kind := k.kind()
 			mu.Lock()
 			defer mu.Unlock()
-			switch job, isHold := strings.CutSuffix(k.key, keyname.JobHold); {
+			switch job, isHold := strings.CutSuffix(k.key, stored.JobHold); {
 			case kind == keyRecord:
-				jobs[keyname.RecordOwner(k.key)] = true
+				jobs[stored.RecordOwner(k.key)] = true
 			case kind == keyLease && isHold:
 				holds[job] = &seenLock{k, i}
 			case lock == nil && (kind == keyLease || kind == keyForeign || kind == keyReaders && k.hasReaders()):
@@ -77,7 +76,7 @@ func (n directNodes) findAnyLock(ctx context.Context, timeout time.Duration) (lo
 
 // hasReaders reports whether k's value is a roster that lists at least one shared lease.
 func (k storedKey) hasReaders() bool {
-	r, _ := k.roster(roster.ReadersHeader)
+	r, _ := k.roster(stored.ReadersHeader)
 	return len(r.Entries) > 0
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // Unlike Locker.Inspect, the locks command also shows the readers and waiters that only
@@ -39,7 +39,7 @@ type readerSet map[string]map[int]time.Duration
 
 // add records the readers in k, as read from the given node.
 func (s readerSet) add(node int, k storedKey) {
-	r, _ := k.roster(roster.ReadersHeader)
+	r, _ := k.roster(stored.ReadersHeader)
 	for _, e := range r.Entries {
 		if s[e.Text] == nil {
 			s[e.Text] = map[int]time.Duration{}
@@ -76,9 +76,9 @@ type waiterSet map[string]foundWaiter
 
 // add records the waiters in the queue k, as read from the given node.
 func (s waiterSet) add(node int, k storedKey) {
-	r, _ := k.roster(roster.QueueHeader)
+	r, _ := k.roster(stored.QueueHeader)
 	for _, e := range r.Entries {
-		entry := roster.ParseWaiter(e.Text)
+		entry := stored.ParseWaiter(e.Text)
 		entry.ID, _ = k.shard.RemoveTag(entry.ID)
 		w, ok := s[entry.ID]
 		if !ok {

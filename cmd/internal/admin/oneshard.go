@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -27,7 +27,7 @@ type clusterView struct {
 func (v clusterView) describeRisk(prefix cli.Prefix) string {
 	var cluster string
 	switch {
-	case keyname.HasHashTag(prefix.Text):
+	case stored.HasHashTag(prefix.Text):
 		return ""
 	case v.shards == 1, v.members == 1:
 		cluster = "a Cluster of one shard"

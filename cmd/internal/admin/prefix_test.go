@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func TestLocksAndFreeReadPrefixFromEnvironment(t *testing.T) {
@@ -51,8 +51,8 @@ func TestInitAndDoctorReadPrefixFromEnvironment(t *testing.T) {
 	t.Setenv(cli.PrefixEnv, "lock:")
 	const heading = `prefix "lock:" from REDLOCK_PREFIX`
 	prog.Check(t, cli.ExitOK, heading, "init", "-unused", "-max-ttl", "1h")
-	clitest.CheckCopies(t, clients, "lock:"+keyname.Marker, 3)
-	clitest.CheckCopies(t, clients, keyname.Marker, 0)
+	clitest.CheckCopies(t, clients, "lock:"+stored.Marker, 3)
+	clitest.CheckCopies(t, clients, stored.Marker, 0)
 
 	doctor := []string{"doctor", "-max-ttl", "1h", "-ttl", "20s", "-node-timeout", "5s"}
 	prog.Check(t, cli.ExitOK, heading, doctor...)

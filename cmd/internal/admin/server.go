@@ -9,8 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/glob"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // directNodes holds the nodes of a command that reads or deletes keys without a Locker.
@@ -29,8 +28,8 @@ func newDirectNodes(set cli.NodeSet, prefix string) directNodes {
 // hash tag, which users neither see nor type.
 type server struct {
 	*redis.Client
-	shard  keyname.Shard // zero if the node is not a shard
-	prefix string        // the command's key prefix, which may be only the start of the clients'
+	shard  stored.Shard // zero if the node is not a shard
+	prefix string       // the command's key prefix, which may be only the start of the clients'
 }
 
 // onMasters calls do for each master of node i, and returns the first error. On a whole Cluster, a
@@ -62,31 +61,31 @@ func (n directNodes) onMasters(ctx context.Context, i int, routeKey string, do f
 
 // removeTag returns the name that a key would have on a node that is not a shard. It
 // returns false if the key does not belong to this node.
-func (s server) removeTag(stored string) (key string, ok bool) {
-	if lock, ok := s.shard.RemoveTag(keyname.QueueOwner(stored)); ok && lock != "" {
-		return keyname.Queue(lock), true
+func (s server) removeTag(storedName string) (key string, ok bool) {
+	if lock, ok := s.shard.RemoveTag(stored.QueueOwner(storedName)); ok && lock != "" {
+		return stored.Queue(lock), true
 	}
-	return s.shard.RemoveTag(stored)
+	return s.shard.RemoveTag(storedName)
 }
 
 // scan runs one SCAN from cursor. It returns the stored names of the keys that match pattern once a
 // shard's tag is removed, and the next cursor.
-func (s server) scan(ctx context.Context, cursor uint64, pattern string) (stored []string, next uint64, err error) {
+func (s server) scan(ctx context.Context, cursor uint64, pattern string) (storedNames []string, next uint64, err error) {
 	const count = 1000
 	if !s.shard.IsShard() {
 		return s.Scan(ctx, cursor, pattern, count).Result()
 	}
-	stored, next, err = s.Scan(ctx, cursor, "*"+s.shard.Tag+"*", count).Result()
-	return slices.DeleteFunc(stored, func(name string) bool {
+	storedNames, next, err = s.Scan(ctx, cursor, "*"+s.shard.Tag+"*", count).Result()
+	return slices.DeleteFunc(storedNames, func(name string) bool {
 		key, ok := s.removeTag(name)
-		return !ok || !glob.Match(pattern, key)
+		return !ok || !stored.MatchGlob(pattern, key)
 	}), next, err
 }
 
 // locate returns the stored names of keys, which must start with s.prefix. Only a shard changes them:
 // its tag follows the clients' prefix, which may be longer than s.prefix. There, locate tries the tag
 // at each possible position, and returns the names that exist.
-func (s server) locate(ctx context.Context, keys ...string) (stored []string, err error) {
+func (s server) locate(ctx context.Context, keys ...string) (storedNames []string, err error) {
 	if !s.shard.IsShard() {
 		return keys, nil
 	}
@@ -94,7 +93,7 @@ func (s server) locate(ctx context.Context, keys ...string) (stored []string, er
 	var names []string
 	var ttls []*redis.DurationCmd
 	for _, key := range keys {
-		for end := len(s.prefix); end < min(len(key), maxKeyLen) && keyname.CanPrecedeTag(key[:end]); end++ {
+		for end := len(s.prefix); end < min(len(key), maxKeyLen) && stored.CanPrecedeTag(key[:end]); end++ {
 			name := s.shard.AddTag(key[:end], key)
 			names, ttls = append(names, name), append(ttls, p.PTTL(ctx, name))
 		}
@@ -113,14 +112,14 @@ func (s server) locate(ctx context.Context, keys ...string) (stored []string, er
 		case ttl.Err() != nil:
 			return nil, ttl.Err()
 		case ttl.Val() != -2:
-			stored = append(stored, names[i])
+			storedNames = append(storedNames, names[i])
 		}
 		err = nil
 	}
-	if len(stored) < len(keys) {
+	if len(storedNames) < len(keys) {
 		err = cmp.Or(moving, err)
 	}
-	return stored, err
+	return storedNames, err
 }
 
 // maxKeyLen is the length of the longest key that a Locker accepts.

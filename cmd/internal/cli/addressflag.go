@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // AddressFlag defines a repeatable flag that collects lists of addresses. If the same list is given
@@ -28,7 +28,7 @@ func AddressFlag(fs *flag.FlagSet, name string) *[]string {
 }
 
 // ParseRedacted calls fs.Parse and truncates its error at the first URL, and each value in it
-// as [keyname.Excerpt] does, to hide passwords. The caller must discard the output of fs.
+// as [stored.Excerpt] does, to hide passwords. The caller must discard the output of fs.
 func ParseRedacted(fs *flag.FlagSet, args []string) error {
 	err := fs.Parse(args)
 	if err == nil {
@@ -36,7 +36,7 @@ func ParseRedacted(fs *flag.FlagSet, args []string) error {
 	}
 	excerpts := make([]string, len(args))
 	for i, arg := range args {
-		excerpts[i] = keyname.Excerpt(arg)
+		excerpts[i] = stored.Excerpt(arg)
 	}
 	err = cmp.Or(fs.Parse(excerpts), errors.New("a flag's value has a control character")) // fails again, but can quote no more
 	if before, _, found := strings.Cut(err.Error(), "://"); found {

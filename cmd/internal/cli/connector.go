@@ -14,9 +14,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/replylimit"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // A Connector finds the servers of nodes for a command that does not go through a
@@ -166,7 +166,7 @@ func (c *Connector) queryAny(ctx context.Context, nodeURL string, opts redis.Opt
 
 // queryCluster returns the addresses of masters, as the Cluster member c reports them. It returns the
 // master of shard if that is set, otherwise the master of key, or all masters if key is empty too.
-func queryCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key string) (masters []string, err error) {
+func queryCluster(ctx context.Context, c *redis.Client, shard stored.Shard, key string) (masters []string, err error) {
 	own := c.Options().Addr
 	if key != "" && !shard.IsShard() {
 		master, err := redisaddr.AskMember(ctx, c, own, key)

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // Values of [NodeSet.Kind].
@@ -87,7 +87,7 @@ func parseLocalSet(text string) (NodeSet, error) {
 	}
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 || n > MaxNodes {
-		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", keyname.Excerpt(text), kind, MaxNodes)
+		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", stored.Excerpt(text), kind, MaxNodes)
 	}
 	return NodeSet{Kind: kind, Count: n}, nil
 }
@@ -123,8 +123,8 @@ func readNodesEnv() (string, error) {
 
 // A Node has one vote. It is the server, Sentinel group or Cluster that a URL names, or one shard.
 type Node struct {
-	URL   string        // address of the server, Sentinel group or Cluster; may contain a password
-	Shard keyname.Shard // which of a Cluster's three slots it is; zero unless the URL has shards=3
+	URL   string       // address of the server, Sentinel group or Cluster; may contain a password
+	Shard stored.Shard // which of a Cluster's three slots it is; zero unless the URL has shards=3
 }
 
 // String returns the node's name for display.
@@ -137,7 +137,7 @@ func ListNodes(urls []string) (nodes []Node) {
 			nodes = append(nodes, Node{URL: u})
 			continue
 		}
-		for _, shard := range keyname.Shards {
+		for _, shard := range stored.Shards {
 			nodes = append(nodes, Node{u, shard})
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // PrefixEnv is the environment variable that supplies the default of the -prefix flag.
@@ -45,7 +45,7 @@ func (p Prefix) Setting() string {
 
 // String describes p for a message, as in `prefix "lock:" from REDLOCK_PREFIX`.
 func (p Prefix) String() string {
-	return fmt.Sprintf("prefix %+q from %s", keyname.Excerpt(p.Text), p.Setting())
+	return fmt.Sprintf("prefix %+q from %s", stored.Excerpt(p.Text), p.Setting())
 }
 
 // TaggedExample returns an example, for messages, of setting p's flag or variable to a hash tag.
@@ -108,7 +108,7 @@ func isInvisible(r rune) bool {
 // p would break the hash tags that shards add.
 func (s NodeSet) CheckPrefix(p Prefix) error {
 	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
-	if i < 0 || keyname.HasHashTag(p.Text) {
+	if i < 0 || stored.HasHashTag(p.Text) {
 		return s.CheckShardPrefix(p)
 	}
 	return fmt.Errorf("%s: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in %s; "+
@@ -118,7 +118,7 @@ func (s NodeSet) CheckPrefix(p Prefix) error {
 
 // CheckShardPrefix returns an error if s has shards and p contains "{", which would break their tags.
 func (s NodeSet) CheckShardPrefix(p Prefix) error {
-	if keyname.CanPrecedeTag(p.Text) || !s.HasShards() {
+	if stored.CanPrecedeTag(p.Text) || !s.HasShards() {
 		return nil
 	}
 	return fmt.Errorf("%s: shards=3 adds its own hash tags: remove the braces or, if your clients lock in one slot, that option; "+

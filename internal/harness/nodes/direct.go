@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // Direct is a Redis client for inspecting a server without going through a
@@ -55,8 +55,8 @@ func (d Direct) Keys(ctx context.Context, prefix string) (locks, counters []stri
 	keys := d.Scan(ctx, 0, prefix+"*", 1000).Iterator()
 	for key := range keys.Vals(ctx) {
 		switch {
-		case strings.HasSuffix(key, keyname.Marker):
-		case strings.Contains(key, keyname.CounterMark):
+		case strings.HasSuffix(key, stored.Marker):
+		case strings.Contains(key, stored.CounterMark):
 			counters = append(counters, key)
 		default:
 			locks = append(locks, key)

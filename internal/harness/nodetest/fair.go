@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -47,7 +47,7 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 		reply.Listing = k.list(op, now)
 	}
 	switch {
-	case strings.HasPrefix(string(reply.Holder), roster.ReadersHeader):
+	case strings.HasPrefix(string(reply.Holder), stored.ReadersHeader):
 		reply.Holder = node.Readers
 	case reply.Holder == node.Reserved && op.Kind != node.OpAcquire && op.Kind != node.OpInspect:
 		reply.Holder = ""
@@ -62,8 +62,8 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 // writer is ahead in the queue. It mirrors readers.lua.
 func (k Keys) executeShared(op *node.Op, now time.Time, blocked bool) node.Reply {
 	v, _ := k.Find(op.Key, now)
-	readers, ok := k.loadRoster(op.Key, roster.ReadersHeader, now)
-	i := slices.IndexFunc(readers.Entries, func(e roster.Entry) bool { return e.Text == string(op.Token) })
+	readers, ok := k.loadRoster(op.Key, stored.ReadersHeader, now)
+	i := slices.IndexFunc(readers.Entries, func(e stored.RosterEntry) bool { return e.Text == string(op.Token) })
 	deadline := readers.Now + in(op.TTL, now) - now.UnixMilli()
 	switch acquires := op.Kind == node.OpAcquire; {
 	case !ok && !v.List:
@@ -77,7 +77,7 @@ func (k Keys) executeShared(op *node.Op, now time.Time, blocked bool) node.Reply
 	case acquires && len(readers.Entries) >= node.MaxReaders:
 		return node.Reply{Vote: quorum.Denied, Holder: node.Readers, Err: node.ErrTooManyReaders}
 	case acquires:
-		readers.Entries = append(readers.Entries, roster.Entry{Deadline: deadline, Text: string(op.Token)})
+		readers.Entries = append(readers.Entries, stored.RosterEntry{Deadline: deadline, Text: string(op.Token)})
 	case i < 0:
 		return node.Reply{Vote: quorum.Denied}
 	case op.Kind == node.OpExtend:
@@ -85,13 +85,13 @@ func (k Keys) executeShared(op *node.Op, now time.Time, blocked bool) node.Reply
 	default:
 		readers.Entries = slices.Delete(readers.Entries, i, i+1)
 	}
-	k.storeRoster(op.Key, roster.ReadersHeader, readers, now)
+	k.storeRoster(op.Key, stored.ReadersHeader, readers, now)
 	return node.Reply{Vote: quorum.Granted}
 }
 
 // Readers returns the shared leases on key that have not expired at now.
 func (k Keys) Readers(key string, now time.Time) (readers []node.ListedReader) {
-	r, _ := k.loadRoster(key, roster.ReadersHeader, now)
+	r, _ := k.loadRoster(key, stored.ReadersHeader, now)
 	for _, e := range r.Entries {
 		readers = append(readers, node.ListedReader{Token: node.Token(e.Text), Remaining: time.Duration(e.Deadline-r.Now) * time.Millisecond})
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // ClusterOptions configures [StartCluster]. The zero value selects three shards with
@@ -104,7 +104,7 @@ func (c *Cluster) assignSlots(ctx context.Context) error {
 	serving := c.shards - c.empty
 	for i, s := range c.members[:serving] {
 		args := []string{"CLUSTER", "ADDSLOTS"} // ADDSLOTSRANGE requires Redis 7
-		for slot := i * keyname.SlotCount / serving; slot < (i+1)*keyname.SlotCount/serving; slot++ {
+		for slot := i * stored.SlotCount / serving; slot < (i+1)*stored.SlotCount/serving; slot++ {
 			args = append(args, strconv.Itoa(slot))
 		}
 		if _, err := s.do(ctx, args...); err != nil {

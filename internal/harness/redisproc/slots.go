@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // A clusterNode is a line of CLUSTER NODES.
@@ -90,7 +90,7 @@ func (c *Cluster) waitOwner(ctx context.Context, key string, servers []*Server, 
 	err := poll.Retry(ctx, func() error {
 		claims := map[claim]bool{}
 		for _, v := range survey(ctx, servers, c.view) {
-			owner = v.owner(keyname.Slot(key))
+			owner = v.owner(stored.Slot(key))
 			claims[claim{owner, v[owner].epoch}] = true
 		}
 		if len(claims) != 1 || owner == nil {
@@ -126,7 +126,7 @@ func (c *Cluster) MoveSlot(ctx context.Context, key string, to *Server) error {
 	if err != nil || from == to {
 		return err
 	}
-	if err := c.migrate(ctx, strconv.Itoa(keyname.Slot(key)), from, to); err != nil {
+	if err := c.migrate(ctx, strconv.Itoa(stored.Slot(key)), from, to); err != nil {
 		return fmt.Errorf("move slot of %q: %w", key, err)
 	}
 	_, err = c.waitOwner(ctx, key, c.members, func(owner *Server) error {

@@ -4,10 +4,10 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
-// The library and the fake servers share keyname.Slot, so they cannot check each other.
+// The library and the fake servers share stored.Slot, so they cannot check each other.
 func TestKeySlotMatchesServer(t *testing.T) {
 	s := start(t, Options{Cluster: true})
 	keys := []string{"", "123456789", "{locks}:a", "a{}{b}", "a{{b}}", "}a{", "\xff"}
@@ -17,8 +17,8 @@ func TestKeySlotMatchesServer(t *testing.T) {
 	}
 	for _, key := range keys {
 		want := mustDo(timeoutContext(t), t, s, "CLUSTER", "KEYSLOT", key).text
-		if got := strconv.Itoa(keyname.Slot(key)); got != want {
-			t.Errorf("keyname.Slot(%q) = %s, want %s", key, got, want)
+		if got := strconv.Itoa(stored.Slot(key)); got != want {
+			t.Errorf("stored.Slot(%q) = %s, want %s", key, got, want)
 		}
 	}
 }

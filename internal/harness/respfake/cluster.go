@@ -1,13 +1,13 @@
 package respfake
 
-import "github.com/quorumlock/quorumlock/internal/keyname"
+import "github.com/quorumlock/quorumlock/internal/stored"
 
 var errCrossSlot = failure("CROSSSLOT Keys in request don't hash to the same slot")
 
 // oneSlot reports whether all keys hash to the same cluster slot.
 func oneSlot(keys []string) bool {
 	for i := 1; i < len(keys); i++ {
-		if keyname.Slot(keys[i]) != keyname.Slot(keys[0]) {
+		if stored.Slot(keys[i]) != stored.Slot(keys[0]) {
 			return false
 		}
 	}
@@ -27,5 +27,5 @@ func clusterKeySlot(x *call) any {
 	if !x.srv.opt.Cluster && x.srv.opt.Valkey == "" {
 		return failure("ERR This instance has cluster support disabled")
 	}
-	return keyname.Slot(x.args[0])
+	return stored.Slot(x.args[0])
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/glob"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func del(x *call) any { return x.tx().Del(x.args...) }
@@ -83,7 +83,7 @@ func pexpire(x *call) any {
 func keysCommand(x *call) any {
 	found := []any{}
 	for _, name := range x.tx().Keys() {
-		if glob.Match(x.args[0], name) {
+		if stored.MatchGlob(x.args[0], name) {
 			found = append(found, name)
 		}
 	}
@@ -120,7 +120,7 @@ func scan(x *call) any {
 	}
 	found := []any{}
 	for _, name := range x.tx().Keys() {
-		if glob.Match(pattern, name) && (kind == "" || strings.EqualFold(kind, x.tx().Type(name))) {
+		if stored.MatchGlob(pattern, name) && (kind == "" || strings.EqualFold(kind, x.tx().Type(name))) {
 			found = append(found, name)
 		}
 	}

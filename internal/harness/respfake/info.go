@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/glob"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // info holds the values reported by INFO, HELLO and CONFIG GET. It is guarded
@@ -125,7 +125,7 @@ func configGet(x *call) any {
 	found := mapping{}
 	for _, name := range []string{"maxmemory", "maxmemory-policy"} {
 		for _, pattern := range x.args {
-			if glob.Match(strings.ToLower(pattern), name) {
+			if stored.MatchGlob(strings.ToLower(pattern), name) {
 				field := strings.ReplaceAll(name, "-", "_")
 				found = append(found, name, x.srv.info.field(field, x.now))
 				break

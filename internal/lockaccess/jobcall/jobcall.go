@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // ErrUnknown ends a call: no retry could find out more.
@@ -30,7 +30,7 @@ func New(now clock.Instant) *Call { return &Call{Begun: now, open: now} }
 
 // maxGap is the longest time between readings in which no record can expire unseen. It
 // allows for clocks whose rates differ by 5%.
-const maxGap = jobrecord.Retention * 95 / 100
+const maxGap = stored.JobRetention * 95 / 100
 
 // ConfirmOpen notes that a reading, from start to end, showed no run of the call's tick. It
 // reports false if that proves nothing, because the record of a run could have expired.

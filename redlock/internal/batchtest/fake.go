@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -56,7 +56,7 @@ func FlushScripts(t testing.TB, servers ...*respfake.Server) {
 // KeysOn returns the keys in database 0 of s, except markers.
 func KeysOn(s *respfake.Server) (keys []string) {
 	s.Do(0, func(tx *respfake.Tx) { keys = tx.Keys() })
-	return slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, keyname.Marker) })
+	return slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, stored.Marker) })
 }
 
 // TokenOn returns the value of key on s, or "" if there is none.

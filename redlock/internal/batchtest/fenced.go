@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -16,7 +16,7 @@ func FenceNow() fence.Token { return fence.Token(time.Now().UnixMicro()) }
 
 // Fenced returns op with a fence counter and the fencing token f.
 func Fenced(op node.Op, f fence.Token) node.Op {
-	op.Counter, op.CounterTTL, op.Fence = keyname.Counter(op.Key), time.Hour, f
+	op.Counter, op.CounterTTL, op.Fence = stored.Counter(op.Key), time.Hour, f
 	return op
 }
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
@@ -53,8 +53,8 @@ func (r Rules) checkSafeNeighbors(a Answer, add addFunc) {
 	if a.Marker.Value == "" {
 		return
 	}
-	key := r.KeyPrefix + keyname.Marker
-	for _, shard := range keyname.Shards {
+	key := r.KeyPrefix + stored.Marker
+	for _, shard := range stored.Shards {
 		if shard.Slot == a.Facts.Slot {
 			key = shard.AddTag(r.KeyPrefix, key)
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/audit"
 )
 
@@ -28,15 +28,15 @@ func (r Rules) checkFair(a Answer, add addFunc) {
 	}
 	var caveat string
 	if f.RefusedChannel {
-		rules = append(rules, "&"+keyname.ChannelPrefix+"*")
+		rules = append(rules, "&"+stored.ChannelPrefix+"*")
 	} else if len(commands) == 2 && rules != nil && !strings.HasPrefix(f.RedisVersion, "6.0.") { // 6.0 has no channel rules
 		// A server checks the command first, and rejects a channel rule that is redundant.
-		rules, caveat = append(rules, "&"+keyname.ChannelPrefix+"*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
+		rules, caveat = append(rules, "&"+stored.ChannelPrefix+"*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
 	}
 	if f.RefusedFlag {
 		pattern := keyPattern(r.FlagKey)
 		if f.Slot != 0 {
-			pattern = strings.TrimSuffix(pattern, keyname.Flag) + "*" + keyname.Flag // any shard's tag
+			pattern = strings.TrimSuffix(pattern, stored.Flag) + "*" + stored.Flag // any shard's tag
 		}
 		rules, costs = append(rules, "~"+pattern), append(costs, "releases do extra work")
 	}

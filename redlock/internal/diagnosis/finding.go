@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
@@ -172,7 +172,7 @@ func (r Rules) checkNodeSet(report *audit.Report, unused int, clock node.ClockFa
 	switch {
 	case n == 1 && report.Nodes[0].Facts != nil && report.Nodes[0].Facts.Discovery != "" && !r.BestEffort:
 		fix := "3 independent nodes avoid that"
-		if report.Nodes[0].Facts.ClusterShards >= len(keyname.Shards) {
+		if report.Nodes[0].Facts.ClusterShards >= len(stored.Shards) {
 			fix += ", as do three shards of this cluster (FromShards, or shards=3 in the URL); all clients must switch together"
 		}
 		add(audit.Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix+rediserr.SeeMoving)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -14,7 +14,7 @@ import (
 func (r Rules) checkShards(nodes []audit.NodeReport, add addFunc) {
 	shards := slices.DeleteFunc(slices.Clone(nodes), func(n audit.NodeReport) bool { return n.Facts == nil || n.Facts.Slot == 0 })
 	for _, n := range shards {
-		if size := n.Facts.ClusterShards; size > 0 && size < len(keyname.Shards) {
+		if size := n.Facts.ClusterShards; size > 0 && size < len(stored.Shards) {
 			add(r.riskSeverity(), "the cluster has only %d of the 3 shards that FromShards needs to lock through a failover: "+
 				"add shards, or stop all clients and use FromClient (the URL without shards=3) with a hash tag, which sends a third of the commands", size)
 			return
@@ -22,7 +22,7 @@ func (r Rules) checkShards(nodes []audit.NodeReport, add addFunc) {
 	}
 	r.checkSharedMasters(shards, add)
 	checkCoverage(shards, add)
-	if !r.BestEffort && len(shards) > 0 && len(nodes) == len(keyname.Shards) {
+	if !r.BestEffort && len(shards) > 0 && len(nodes) == len(stored.Shards) {
 		add(audit.Note, "if two of the three masters fail over within %v, as in an upgrade that a provider or operator paces, "+
 			"all leases end and none is granted for up to that long: schedule upgrades for a time when that is harmless, or %s", r.Quarantine(), shardFix)
 	}

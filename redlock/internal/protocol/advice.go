@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -16,7 +16,7 @@ import (
 func (r Rules) UnusedFix() string {
 	prefix := "no key prefix"
 	if r.KeyPrefix != "" {
-		prefix = fmt.Sprintf("the key prefix %q", keyname.Excerpt(r.KeyPrefix))
+		prefix = fmt.Sprintf("the key prefix %q", stored.Excerpt(r.KeyPrefix))
 	}
 	return fmt.Sprintf("if your clients use %s, the quarantine ends by itself %v after that; "+
 		"while any of them locks on a server that this one replaces, let none connect here"+rediserr.SeeMoving, prefix, r.Quarantine())

@@ -3,7 +3,7 @@ package protocol
 import (
 	"fmt"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -18,7 +18,7 @@ var PlainClaim = node.Marker{Value: "plain", TTL: minMarkerID}
 
 // ClaimKeys returns the keys that a client must claim on p before it locks there, or nil.
 func (r Rules) ClaimKeys(p node.Peer) []string {
-	if p.ClusterNodes != 1 || p.Slot != 0 || !r.NeedsMarker(p) || !keyname.CanPrecedeTag(r.KeyPrefix) {
+	if p.ClusterNodes != 1 || p.Slot != 0 || !r.NeedsMarker(p) || !stored.CanPrecedeTag(r.KeyPrefix) {
 		return nil
 	}
 	return r.shardMarkerKeys()
@@ -26,8 +26,8 @@ func (r Rules) ClaimKeys(p node.Peer) []string {
 
 // shardMarkerKeys returns the names of the shards' marker keys.
 func (r Rules) shardMarkerKeys() (keys []string) {
-	for _, shard := range keyname.Shards {
-		keys = append(keys, shard.AddTag(r.KeyPrefix, r.KeyPrefix+keyname.Marker))
+	for _, shard := range stored.Shards {
+		keys = append(keys, shard.AddTag(r.KeyPrefix, r.KeyPrefix+stored.Marker))
 	}
 	return keys
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -22,7 +22,7 @@ func TestClaimKeys(t *testing.T) {
 		"plain client":    {Rules{KeyPrefix: "lock:"}, lone, true},
 		"no prefix":       {Rules{}, lone, true},
 		"hash tag":        {Rules{KeyPrefix: "{lock}:", OneSlot: true}, lone, false},
-		"cluster client":  {Rules{}, node.Peer{RunID: "a", ClusterNodes: 1, Slot: keyname.Shards[0].Slot}, false},
+		"cluster client":  {Rules{}, node.Peer{RunID: "a", ClusterNodes: 1, Slot: stored.Shards[0].Slot}, false},
 		"standalone":      {Rules{}, node.Peer{RunID: "a"}, false},
 		"several members": {Rules{}, node.Peer{RunID: "a", ClusterNodes: 2}, false},
 		"BestEffort":      {Rules{BestEffort: true}, lone, false},
@@ -30,8 +30,8 @@ func TestClaimKeys(t *testing.T) {
 	} {
 		var want []string
 		if test.claims {
-			for _, shard := range keyname.Shards {
-				want = append(want, test.rules.KeyPrefix+shard.Tag+keyname.Marker)
+			for _, shard := range stored.Shards {
+				want = append(want, test.rules.KeyPrefix+shard.Tag+stored.Marker)
 			}
 		}
 		if got := test.rules.ClaimKeys(test.peer); !slices.Equal(got, want) {

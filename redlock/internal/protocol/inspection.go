@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/expiry"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -45,7 +45,7 @@ func Inspected(replies []*node.Reply) Holding {
 	for token, left := range left {
 		most = max(most, len(left))
 		if len(left) >= majority {
-			return Holding{Held: true, Token: token, Left: expiry.OfQuorum(left, majority), Certain: true}
+			return Holding{Held: true, Token: token, Left: stored.QuorumTTL(left, majority), Certain: true}
 		}
 	}
 	return Holding{Certain: most+unknown < majority}
@@ -75,7 +75,7 @@ func Listed(replies []*node.Reply) (l node.Listing) {
 		}
 	}
 	for i, reader := range l.Readers {
-		l.Readers[i].Remaining = expiry.OfQuorum(left[reader.Token], majority)
+		l.Readers[i].Remaining = stored.QuorumTTL(left[reader.Token], majority)
 	}
 	slices.SortStableFunc(l.Waiters, func(a, b node.ListedWaiter) int { return slices.Max(positions[a.ID]) - slices.Max(positions[b.ID]) })
 	return l

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/random"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -62,7 +62,7 @@ func parseMarker(value string) (m marker, err error) {
 	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.runID, &m.replicationID, &millis, &m.nodes)
 	m.quarantineLength = time.Duration(min(max(millis, 0), maxMarkerAge)) * time.Millisecond
 	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
-		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + keyname.Marker + " has an unknown format: " +
+		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + stored.Marker + " has an unknown format: " +
 			"upgrade this client if a newer version wrote the key, and otherwise delete it or change Config.KeyPrefix"}
 	}
 	return m, nil
@@ -93,7 +93,7 @@ func IsShortened(found node.Marker) bool {
 
 // ShortMarkerError returns the error that bars p because it shortens the TTL of a marker.
 func (r Rules) ShortMarkerError(p node.Peer) error {
-	return &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
+	return &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + stored.Marker + ", as Dragonfly does, " +
 		"so a loss of data cannot be detected: " + r.ShortMarkerFix(p)}
 }
 
@@ -125,7 +125,7 @@ func (r Rules) readMarker(found node.Marker, nodes int) (marker, error) {
 	if m.id != 0 && quorum.Majority(nodes)+quorum.Majority(m.nodes) <= max(nodes, m.nodes) {
 		return m, &BarredError{Bar: NodeCount, why: fmt.Sprintf("other clients use it in a set of %d nodes, and this client lists %d, "+
 			"so their majorities may not overlap: use the same list, or change it one node at a time; "+
-			"to start over, stop all clients and delete the key %s, which follows the prefix and any shard's hash tag", m.nodes, nodes, keyname.Marker)}
+			"to start over, stop all clients and delete the key %s, which follows the prefix and any shard's hash tag", m.nodes, nodes, stored.Marker)}
 	}
 	return m, err
 }

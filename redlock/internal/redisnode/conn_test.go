@@ -18,8 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/optional"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -245,7 +245,7 @@ func randomBatch(rng *rand.Rand, size int) []*node.Op {
 		}
 		if fenced {
 			op.Key = "f" + op.Key
-			op.Counter, op.CounterTTL = keyname.Counter(op.Key), time.Hour
+			op.Counter, op.CounterTTL = stored.Counter(op.Key), time.Hour
 			op.Fence = fence.Token(time.Now().UnixMicro() + rng.Int64N(4e6) - 2e6)
 		} else if op.Kind == node.OpStamp {
 			continue

@@ -10,9 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/reason"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -78,9 +77,9 @@ func lockDryRuns(key string, fenced bool) []dryRun {
 // Binding.FlagKey, because a dry run's keys must not exist.
 func fairDryRuns(key string) (queue, notify dryRun) {
 	call := func(action, waiter string) []any {
-		return []any{dryToken, dryTTL, waiter, "", roster.Waiter{}.Flags(), 1, "false", "", action}
+		return []any{dryToken, dryTTL, waiter, "", stored.Waiter{}.Flags(), 1, "false", "", action}
 	}
-	join := call("acquire", keyname.ChannelPrefix+rand.Text()+".1")
+	join := call("acquire", stored.ChannelPrefix+rand.Text()+".1")
 	reader := [][]any{call("acquire shared", ""), call("extend shared", ""), call("release shared", "")}
 	source, keys := fairScript().Source, []string{key}
 	return dryRun{"queue", source, keys, []any{""}, append(reader, join)},

@@ -13,8 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
@@ -264,7 +263,7 @@ func (w *twin) randomBatch(rng *rand.Rand, keys []string) (ops []node.Op) {
 				Fair: shared || rng.IntN(8) > 0, Shared: shared,
 			}
 			if fenced && op.Kind != node.OpInspect {
-				op.Counter, op.CounterTTL, op.Fence = keyname.Counter(key), time.Minute, 7
+				op.Counter, op.CounterTTL, op.Fence = stored.Counter(key), time.Minute, 7
 			}
 			if op.Kind == node.OpAcquire && rng.IntN(8) == 0 {
 				op.Restore = true
@@ -410,10 +409,10 @@ func TestFairScriptRules(t *testing.T) {
 			w.wantReaders("a=1s c=2s")
 		},
 		"other values in the lock key are kept": func() {
-			until, readers := w.now.UnixMilli()+1000, roster.ReadersHeader+"50\n50 x\n"
+			until, readers := w.now.UnixMilli()+1000, stored.ReadersHeader+"50\n50 x\n"
 			for _, v := range []nodetest.Value{
 				{Text: "token", Until: until}, {Text: "data"}, {List: true}, {Text: readers},
-				{Text: strings.Replace(readers, "v1", "v2", 1), Until: until}, {Text: roster.ReadersHeader + "50", Until: until},
+				{Text: strings.Replace(readers, "v1", "v2", 1), Until: until}, {Text: stored.ReadersHeader + "50", Until: until},
 			} {
 				w.put("k", v)
 				for _, op := range everyFairOp() {
@@ -427,7 +426,7 @@ func TestFairScriptRules(t *testing.T) {
 		},
 		"other values in the queue and flag keys are kept": func() {
 			for _, key := range []string{node.QueueKey("k"), twinFlag} {
-				for _, v := range []nodetest.Value{{Text: "token", Until: w.now.UnixMilli() + 1000}, {List: true}, {Text: roster.QueueHeader + "50\n"}} {
+				for _, v := range []nodetest.Value{{Text: "token", Until: w.now.UnixMilli() + 1000}, {List: true}, {Text: stored.QueueHeader + "50\n"}} {
 					w.put(key, v)
 					for _, op := range everyFairOp() {
 						w.send(op)

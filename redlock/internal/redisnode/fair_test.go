@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -16,8 +16,8 @@ func TestFairConstantsAgree(t *testing.T) {
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "\n", `\n`) + "'" }
 	for _, line := range []string{
 		"reserved = " + quote(string(node.Reserved)),
-		"readersHeader = " + quote(roster.ReadersHeader),
-		"queueHeader = " + quote(roster.QueueHeader),
+		"readersHeader = " + quote(stored.ReadersHeader),
+		"queueHeader = " + quote(stored.QueueHeader),
 		fmt.Sprint("maxReaders = ", node.MaxReaders),
 		fmt.Sprintf("maxWaiters, waitTime, turnTime = %d, %d, %d", node.MaxWaiters, node.WaitTime.Milliseconds(), node.TurnTime.Milliseconds()),
 	} {
@@ -25,8 +25,8 @@ func TestFairConstantsAgree(t *testing.T) {
 			t.Errorf("the script lacks %q", line)
 		}
 	}
-	if !strings.HasPrefix(roster.ReadersHeader, string(node.Readers)+"\n") {
-		t.Errorf("header %q does not start with node.Readers", roster.ReadersHeader)
+	if !strings.HasPrefix(stored.ReadersHeader, string(node.Readers)+"\n") {
+		t.Errorf("header %q does not start with node.Readers", stored.ReadersHeader)
 	}
 	if text := node.ErrTooManyReaders.Error(); !strings.Contains(text, fmt.Sprintf(" %d ", node.MaxReaders)) {
 		t.Errorf("%q does not name the limit of %d", text, node.MaxReaders)
@@ -53,7 +53,7 @@ func bulk[T ~string](s T) string { return string(appendBulkString(nil, string(s)
 
 func TestReadInterpretsFairReplies(t *testing.T) {
 	const position = "*3\r\n:7\r\n:2\r\n"
-	readers, queue := bulk(roster.ReadersHeader+"90\n90 a\n10 b\n"), bulk(roster.QueueHeader+"50\n50 r-- 1 c.1 a b\n")
+	readers, queue := bulk(stored.ReadersHeader+"90\n90 a\n10 b\n"), bulk(stored.QueueHeader+"50\n50 r-- 1 c.1 a b\n")
 	for _, test := range []struct {
 		op           node.Op
 		answer, want string // want is empty if the connection must end
@@ -115,7 +115,7 @@ func TestReadMessageReturnsOnlyPayloads(t *testing.T) {
 }
 
 func FuzzFairReplies(f *testing.F) {
-	for _, text := range []string{"*3\r\n:7\r\n:2\r\n:1\r\n", "*2\r\n:7\r\n:0\r\n_\r\n", ">3\r\n+message\r\n+c\r\n+c.1\r\n", bulk(roster.ReadersHeader+"9\n9 a\n") + ":4\r\n_\r\n:-2\r\n"} {
+	for _, text := range []string{"*3\r\n:7\r\n:2\r\n:1\r\n", "*2\r\n:7\r\n:0\r\n_\r\n", ">3\r\n+message\r\n+c\r\n+c.1\r\n", bulk(stored.ReadersHeader+"9\n9 a\n") + ":4\r\n_\r\n:-2\r\n"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

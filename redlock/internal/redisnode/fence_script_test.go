@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -48,7 +48,7 @@ type pair struct{ lock, counter string }
 
 // store queues commands that replace the lock key name and its counter with p.
 func (p pair) store(ctx context.Context, pipe redis.Pipeliner, name string) {
-	for key, held := range map[string]string{name: p.lock, keyname.Counter(name): p.counter} {
+	for key, held := range map[string]string{name: p.lock, stored.Counter(name): p.counter} {
 		pipe.Del(ctx, key)
 		switch held {
 		case absentValue:
@@ -81,7 +81,7 @@ func readPair(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string
 	}
 	var lock, counter int
 	p.lock, lock = get(name)
-	p.counter, counter = get(keyname.Counter(name))
+	p.counter, counter = get(stored.Counter(name))
 	return p, fmt.Sprint(lock, " ", counter)
 }
 
@@ -207,7 +207,7 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 					want = []any{want}
 				}
 				for range 2 {
-					if got := run(t, []string{"k", keyname.Counter("k")}, test.args); !reflect.DeepEqual(got, want) {
+					if got := run(t, []string{"k", stored.Counter("k")}, test.args); !reflect.DeepEqual(got, want) {
 						t.Errorf("got reply %#v, want %#v", got, want)
 					}
 					check(t, "k", test)
@@ -231,7 +231,7 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 					for i, test := range cases {
 						name := fmt.Sprint("k", i)
 						test.before.store(ctx, p, name)
-						keys, counters = append(keys, name), append(counters, keyname.Counter(name))
+						keys, counters = append(keys, name), append(counters, stored.Counter(name))
 						// The last argument, the counter TTL, is shared by all
 						// locks.
 						args, want = append(args, test.args[:len(test.args)-1]...), append(want, test.want)
@@ -279,16 +279,16 @@ func expandAcquireReply(reply any, args []any) any {
 // locks were set and all counters equal their proposals.
 func checkCompactAcquireReply(t *testing.T, rdb *redis.Client, now int64) {
 	ctx := context.Background()
-	keys := []string{"a", "b", "c", keyname.Counter("a"), keyname.Counter("b"), keyname.Counter("c")}
+	keys := []string{"a", "b", "c", stored.Counter("a"), stored.Counter("b"), stored.Counter("c")}
 	args := []any{"t", longTime, now, "u", longTime, now - 1, "v", longTime, now - 2, longerTime}
 	for _, test := range []struct {
 		key, held string
 		want      any
 	}{
 		{"d", "anything", int64(3)},
-		{keyname.Counter("a"), digits(now - 1), int64(3)},
-		{keyname.Counter("a"), digits(now), []any{now + 1, now - 1, now - 2}},
-		{keyname.Counter("b"), "five", []any{now, int64(-1), now - 2}},
+		{stored.Counter("a"), digits(now - 1), int64(3)},
+		{stored.Counter("a"), digits(now), []any{now + 1, now - 1, now - 2}},
+		{stored.Counter("b"), "five", []any{now, int64(-1), now - 2}},
 		{"b", "u", []any{now, int64(-1), now - 2}},
 		{"c", "other", []any{now, now - 1, "other"}},
 	} {
@@ -317,13 +317,13 @@ func checkProposalClamp(t *testing.T, rdb *redis.Client) {
 		rdb.FlushAll(ctx)
 		before = server()
 		args := acquireArgs(before + ahead)
-		got, err := rdb.Eval(ctx, Scripts[node.OpAcquire].Source, []string{"k", keyname.Counter("k")}, args...).Result()
+		got, err := rdb.Eval(ctx, Scripts[node.OpAcquire].Source, []string{"k", stored.Counter("k")}, args...).Result()
 		if err != nil {
 			t.Fatal(err)
 		}
 		fence = expandAcquireReply(got, args).([]any)[0].(int64)
-		if stored := rdb.Get(ctx, keyname.Counter("k")).Val(); stored != digits(fence) {
-			t.Errorf("script returned %d but stored %s", fence, stored)
+		if got := rdb.Get(ctx, stored.Counter("k")).Val(); got != digits(fence) {
+			t.Errorf("script returned %d but stored %s", fence, got)
 		}
 		return fence, before, server()
 	}

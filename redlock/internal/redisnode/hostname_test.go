@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
@@ -649,7 +649,7 @@ func TestFirstProcessToMoveStopsGrantsOfOldServer(t *testing.T) {
 	early.point(newIP)
 	first.waitConnections(2)
 	first.wantQuarantined("k")
-	marker := next.Do("get", keyname.Marker)
+	marker := next.Do("get", stored.Marker)
 	waitRetired(t, old)
 	second.wantQuarantined("k")
 
@@ -657,14 +657,14 @@ func TestFirstProcessToMoveStopsGrantsOfOldServer(t *testing.T) {
 	second.waitConnections(3)
 	second.wantQuarantined("k")
 	waitRetired(t, old)
-	if got := next.Do("get", keyname.Marker); got != marker {
+	if got := next.Do("get", stored.Marker); got != marker {
 		t.Errorf("the late process restarted the quarantine: marker %q became %q", marker, got)
 	}
 }
 
 func waitRetired(t *testing.T, s *redisproc.TestServer) {
 	t.Helper()
-	poll.Until(t, "the old marker to lose its TTL", func() bool { return s.Do("pttl", keyname.Marker) == "-1" })
+	poll.Until(t, "the old marker to lose its TTL", func() bool { return s.Do("pttl", stored.Marker) == "-1" })
 }
 
 func TestMoveBackQuarantinesOldServer(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // startWatchedMaster returns a cluster of one member, and a watch that has yet to ask it. The
@@ -21,7 +21,7 @@ import (
 func startWatchedMaster(t *testing.T) (*redisproc.TestServer, *memberWatch) {
 	t.Parallel()
 	s := redisproc.StartForTest(t, redisproc.Options{Cluster: true, Args: []string{"--cluster-require-full-coverage", "no"}})
-	slot := keyname.Slot(keyname.Marker)
+	slot := stored.Slot(stored.Marker)
 	s.Do("cluster", "addslots", slot, slot+1)
 	poll.Until(t, "the cluster is up", func() bool { return parseInfo(s.Do("cluster", "info"))["cluster_state"] == "ok" })
 	n := newNode(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute})
@@ -65,7 +65,7 @@ func TestMemberWatchIgnoresAnotherProcess(t *testing.T) {
 
 func TestMemberWatchIgnoresServerWithoutSlot(t *testing.T) {
 	s, w := startWatchedMaster(t)
-	s.Do("cluster", "delslots", keyname.Slot(keyname.Marker))
+	s.Do("cluster", "delslots", stored.Slot(stored.Marker))
 	if err := w.refresh(t.Context()); !redis.HasErrorPrefix(err, "CLUSTERDOWN") || hasLearned(w) {
 		t.Errorf("got error %v and members %v, want CLUSTERDOWN and the old members", err, w.directory.members.Load())
 	}
@@ -79,7 +79,7 @@ func TestMemberWatchIgnoresEmptyList(t *testing.T) {
 	}
 	defer proxy.Close()
 	w.server.opts.Addr = proxy.Addr()
-	slot := keyname.Slot(keyname.Marker)
+	slot := stored.Slot(stored.Marker)
 	s.Do("config", "set", "cluster-allow-reads-when-down", "yes")
 	s.Do("cluster", "delslots", slot, slot+1)
 	proxy.Intercept(func(r redisproc.Request) redisproc.Verdict {

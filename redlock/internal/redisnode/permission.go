@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -82,7 +82,7 @@ func (c *redisConn) checkPermissions(ctx context.Context, key string, known reje
 // Config.Fair requires. It skips what known rejects, and leaves the connection subscribed. go-redis
 // is bypassed, because with RESP3 it would discard the reply to SUBSCRIBE.
 func (c *redisConn) checkFairPermissions(known rejections, f *node.Facts) error {
-	channel := keyname.ChannelPrefix + rand.Text()
+	channel := stored.ChannelPrefix + rand.Text()
 	for _, t := range []struct {
 		args    []string
 		target  string

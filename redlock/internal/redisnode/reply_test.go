@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/batchtest"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -180,9 +180,9 @@ func TestInvalidFenceCounterDoesNotFailBatch(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.Server)
 				s.Do(0, func(tx *respfake.Tx) {
-					tx.Push(keyname.Counter("list"), "item")
-					tx.Set(keyname.Counter("text"), "five", respfake.SetOptions{})
-					tx.Set(keyname.Counter("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
+					tx.Push(stored.Counter("list"), "item")
+					tx.Set(stored.Counter("text"), "five", respfake.SetOptions{})
+					tx.Set(stored.Counter("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
 				})
 				o := batchtest.FakeOptions(s, 0)
 				o.Protocol = kind.Protocol
@@ -510,7 +510,7 @@ func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 	// not a string, so it fails at the second key.
 	s.useACLUser(t, slices.Concat(batchtest.ACLRequired, batchtest.ACLOptional, []string{"+time"})...)
 	now := batchtest.FenceNow()
-	s.do(t, "set", keyname.Counter("first"), now.String())
+	s.do(t, "set", stored.Counter("first"), now.String())
 	c := batchtest.Connect(t, s.node(), hangTimeout)
 	batch := batchtest.Send(t, c, batchtest.Fenced(batchtest.Acquire("first", "t", time.Hour), now), batchtest.Fenced(batchtest.Acquire("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {

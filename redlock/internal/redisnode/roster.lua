@@ -1,6 +1,6 @@
--- Reads and writes rosters: lists whose entries expire separately. Package
--- internal/roster documents the format. Exclusion depends on this code, because a
--- lock's readers are a roster.
+-- Reads and writes rosters: lists whose entries expire separately.
+-- internal/stored/roster.go documents the format. Exclusion depends on this code,
+-- because a lock's readers are a roster.
 local call, match = redis.call, string.match
 
 -- loadRoster returns the unexpired entries of key, whose value is given as MGET

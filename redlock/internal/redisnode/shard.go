@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -18,7 +18,7 @@ func IsCluster(c redis.UniversalClient) bool {
 	return ok && c != (*redis.ClusterClient)(nil) && cluster.Options().ClusterSlots == nil
 }
 
-// FromShards returns a node for each of [keyname.Shards] in the cluster behind c. If c is
+// FromShards returns a node for each of [stored.Shards] in the cluster behind c. If c is
 // not a client of a cluster, [Bind] rejects the nodes.
 func FromShards(c redis.UniversalClient) []node.Node {
 	var unsupported error
@@ -43,7 +43,7 @@ func FromShards(c redis.UniversalClient) []node.Node {
 // newShards returns one result of newClusterNode for each shard.
 func newShards(newClusterNode func() *redisNode) []node.Node {
 	var nodes []node.Node
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		n := newClusterNode()
 		n.name += shard.Suffix()
 		n.keys.Shard, n.failsOver, n.needsTag = shard, true, false
@@ -69,7 +69,7 @@ func (n *redisNode) isShard() bool { return n.keys.IsShard() }
 // cluster delivers every message to all of its members, so one shard's notification would
 // otherwise seem to come from all three.
 type keyspace struct {
-	keyname.Shard
+	stored.Shard
 	prefix string // Config.KeyPrefix
 }
 
@@ -77,13 +77,13 @@ type keyspace struct {
 func (k keyspace) tagKey(key string) string { return k.AddTag(k.prefix, key) }
 
 // hasHashTag reports whether all keys on the node have the same hash tag.
-func (k keyspace) hasHashTag() bool { return k.IsShard() || keyname.HasHashTag(k.prefix) }
+func (k keyspace) hasHashTag() bool { return k.IsShard() || stored.HasHashTag(k.prefix) }
 
 // slotKey returns the marker's key, which is in the same hash slot as the locks. It need not exist.
-func (k keyspace) slotKey() string { return k.tagKey(k.prefix + keyname.Marker) }
+func (k keyspace) slotKey() string { return k.tagKey(k.prefix + stored.Marker) }
 
 // tagChannel returns a Pub/Sub channel or waiter's ID, with the hash tag inserted on a shard.
-func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
+func (k keyspace) tagChannel(channel string) string { return k.AddTag(stored.ChannelPrefix, channel) }
 
 // tagBatch returns a copy of batch whose keys and waiter IDs have the shard's hash tag.
 func (k keyspace) tagBatch(batch []*node.Op) []*node.Op {
@@ -92,7 +92,7 @@ func (k keyspace) tagBatch(batch []*node.Op) []*node.Op {
 		ops[i], tagged[i] = *op, &ops[i]
 		ops[i].Key = k.tagKey(op.Key)
 		if op.Counter != "" {
-			ops[i].Counter = k.tagKey(keyname.ShardCounter(op.Key))
+			ops[i].Counter = k.tagKey(stored.ShardCounter(op.Key))
 		}
 		if op.Waiter != nil {
 			ops[i].Waiter = new(*op.Waiter)

@@ -8,8 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -36,8 +36,8 @@ func TestShardFollowsItsSlot(t *testing.T) {
 	}
 
 	var outdated node.FairConn = connect()
-	must(c.MoveSlot(ctx, keyname.Shards[0].Tag, c.Members()[1]))
-	if err := outdated.Subscribe(ctx, keyname.ChannelPrefix+"c"); !redis.HasErrorPrefix(err, "MOVED") {
+	must(c.MoveSlot(ctx, stored.Shards[0].Tag, c.Members()[1]))
+	if err := outdated.Subscribe(ctx, stored.ChannelPrefix+"c"); !redis.HasErrorPrefix(err, "MOVED") {
 		t.Errorf("subscribing on the previous master: %v, want MOVED", err)
 	}
 

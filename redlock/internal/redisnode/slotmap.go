@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // fromSlotMap returns a node for a cluster client with its own ClusterSlots. That usually
@@ -80,7 +80,7 @@ func (m *slotMap) latestMaster(key string) (*redis.Options, error) {
 	m.mu.Lock()
 	slots := m.latest
 	m.mu.Unlock()
-	slot := keyname.Slot(key)
+	slot := stored.Slot(key)
 	for _, s := range slots {
 		if s.Start <= slot && slot <= s.End && len(s.Nodes) > 0 {
 			return new(m.servers.get(s.Nodes[0].Addr)), nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -38,7 +38,7 @@ func (k kind) votes() int {
 	if k == plainKind {
 		return 1
 	}
-	return len(keyname.Shards)
+	return len(stored.Shards)
 }
 
 // refusal returns the text with which a client of kind k is refused.
@@ -80,7 +80,7 @@ func startLoneMember(t *testing.T) *server {
 	redisproc.RequireStrict(t)
 	s := startServer(t, redisproc.ClusterModeOptions(t))
 	addSlots := []any{"cluster", "addslots"}
-	for slot := range keyname.SlotCount {
+	for slot := range stored.SlotCount {
 		addSlots = append(addSlots, slot)
 	}
 	s.Do(addSlots...)
@@ -109,7 +109,7 @@ func withPrefix(cfg redlock.Config, prefix string) redlock.Config {
 
 // shardMarkerKeys returns the keys for which the two kinds compete.
 func shardMarkerKeys(prefix string) (keys []string) {
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		keys = append(keys, prefix+shard.Tag+markerKey)
 	}
 	return keys

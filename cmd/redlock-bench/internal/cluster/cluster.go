@@ -23,8 +23,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
@@ -82,8 +82,8 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 			c.URLs, c.stop = append(c.URLs, "redis://"+e.Addr().String()), append(c.stop, e.Close)
 		}
 	case cli.KindSpawn:
-		if named := os.Getenv("REDIS_SERVER"); keyname.Excerpt(named) != named { // Find would quote all of it
-			return c, fmt.Errorf("REDIS_SERVER: %q has a control character", keyname.Excerpt(named))
+		if named := os.Getenv("REDIS_SERVER"); stored.Excerpt(named) != named { // Find would quote all of it
+			return c, fmt.Errorf("REDIS_SERVER: %q has a control character", stored.Excerpt(named))
 		}
 		if _, err := redisproc.Find(); err != nil {
 			return c, fmt.Errorf("%w: %s", err, serverAdvice)

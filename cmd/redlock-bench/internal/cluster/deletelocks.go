@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
@@ -71,7 +71,7 @@ func (c *Cluster) deleteOnNode(ctx context.Context, n cli.Node, prefix string, l
 	for i, lock := range locks {
 		key := n.Shard.AddTag(prefix, prefix+lock)
 		values[i], ttls[i] = pipe.Get(ctx, key), pipe.PTTL(ctx, key)
-		keys = append(keys, key, n.Shard.AddTag(prefix, keyname.Counter(prefix+lock)))
+		keys = append(keys, key, n.Shard.AddTag(prefix, stored.Counter(prefix+lock)))
 	}
 	deleted := pipe.Del(ctx, keys...)
 	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -46,7 +46,7 @@ func scanKeys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxili
 			}
 			// A key that cannot be read may be a lock.
 			expires := err == nil && ttls[i].Err() == nil && ttls[i].Val() != -1
-			if expires && (key == prefix+keyname.Flag || keyname.QueueOwner(key) != "" || value == string(node.Reserved)) {
+			if expires && (key == prefix+stored.Flag || stored.QueueOwner(key) != "" || value == string(node.Reserved)) {
 				auxiliary = append(auxiliary, key)
 				continue
 			}

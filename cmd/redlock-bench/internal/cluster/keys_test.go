@@ -7,8 +7,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -36,7 +36,7 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 			{prefix + "stuck", string(node.Reserved), 0, true},
 			{node.QueueKey(prefix + "held"), "waiters", time.Hour, false},
 			{node.QueueKey(prefix + "stuck"), "waiters", 0, true},
-			{prefix + keyname.Flag, "1", time.Hour, false},
+			{prefix + stored.Flag, "1", time.Hour, false},
 			{prefix + "held:fence", "1", time.Hour, false},
 		}
 		for _, test := range tests {
@@ -61,8 +61,8 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 
 func TestDeletionOnReplicaFailsOnlyIfKeyIsLeft(t *testing.T) {
 	clients, urls := redisproc.StartRedis(t)
-	redisproc.SetKey(t, clients[0], "left:"+keyname.Marker, "1", 0)
-	redisproc.SetKey(t, clients[0], keyname.Counter("left:k"), "1", 0)
+	redisproc.SetKey(t, clients[0], "left:"+stored.Marker, "1", 0)
+	redisproc.SetKey(t, clients[0], stored.Counter("left:k"), "1", 0)
 	if err := clients[0].Do(t.Context(), "replicaof", "127.0.0.1", clients[0].ConfigGet(t.Context(), "port").Val()["port"]).Err(); err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/admin"
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -82,10 +82,10 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, cfg redlock.Config, skip []
 // markerKeys returns the name of n's marker key, followed by those that a locker claims if n is a
 // Redis Cluster of one member.
 func markerKeys(n cli.Node, prefix string) []string {
-	keys := []string{prefix + n.Shard.Tag + keyname.Marker}
-	if !n.Shard.IsShard() && keyname.CanPrecedeTag(prefix) {
-		for _, shard := range keyname.Shards {
-			keys = append(keys, prefix+shard.Tag+keyname.Marker)
+	keys := []string{prefix + n.Shard.Tag + stored.Marker}
+	if !n.Shard.IsShard() && stored.CanPrecedeTag(prefix) {
+		for _, shard := range stored.Shards {
+			keys = append(keys, prefix+shard.Tag+stored.Marker)
 		}
 	}
 	return keys

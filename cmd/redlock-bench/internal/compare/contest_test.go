@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
@@ -64,7 +64,7 @@ func TestRunDeletesAuxiliaryKeys(t *testing.T) {
 	servers, s := startRemote(t, "-modes uncontended -with quorumlock -c 1 -reps 1")
 	var key string
 	_, err := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
-		key = in.Site.Prefix + "k" + keyname.CounterMark
+		key = in.Site.Prefix + "k" + stored.CounterMark
 		servers[1].Do("set", key, 1)
 		return figures{Rate: 5}, nil
 	}}.run(t.Context())
@@ -103,7 +103,7 @@ func wantMeasured(t *testing.T, r comparison, err error) {
 func wantNoMarkers(t *testing.T, servers ...*redisproc.TestServer) {
 	t.Helper()
 	for _, s := range servers {
-		if keys := s.Do("keys", "*"); strings.Contains(keys, keyname.Marker) {
+		if keys := s.Do("keys", "*"); strings.Contains(keys, stored.Marker) {
 			t.Errorf("keys left on %s: %s", s.Addr(), keys)
 		}
 	}
@@ -130,7 +130,7 @@ func TestComparisonDeletesMarkersAfterFailureAndInterrupt(t *testing.T) {
 	calls := 0
 	r, err := contest{compareSettings: s, progress: io.Discard, measure: func(_ context.Context, in task) (figures, error) {
 		for _, server := range servers {
-			if !server.Has(in.Site.Prefix + keyname.Marker) {
+			if !server.Has(in.Site.Prefix + stored.Marker) {
 				t.Errorf("%s has no marker", server.Addr())
 			}
 		}

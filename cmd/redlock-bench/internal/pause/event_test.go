@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -19,7 +19,7 @@ import (
 const failureTimeout = 2 * time.Second
 
 // peerTag puts the peers' keys in the first slot of FromShards.
-var peerTag = keyname.Shards[0].Tag
+var peerTag = stored.Shards[0].Tag
 
 // times holds the durations that tests shorten.
 type times struct {
@@ -169,7 +169,7 @@ func killClusterMaster(ctx context.Context, t testing.TB, d *deployment) {
 // upgradeCluster replaces each master by its replica with CLUSTER FAILOVER.
 func upgradeCluster(ctx context.Context, t testing.TB, d *deployment) {
 	next := time.Now()
-	for _, shard := range keyname.Shards {
+	for _, shard := range stored.Shards {
 		sleep(ctx, time.Until(next))
 		next = time.Now().Add(d.spacing)
 		old, err := d.cluster.Master(ctx, shard.Tag)

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -88,7 +88,7 @@ func TestSetupMatchesStoredKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			keys, err := node.Keys(t.Context(), name+":*").Result()
-			keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, keyname.Marker) })
+			keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasSuffix(key, stored.Marker) })
 			if err != nil || len(keys) < majority || len(keys) > 2*majority-1 {
 				t.Fatalf("got keys %q and error %v, want a majority of %d keys", keys, err, 2*majority-1)
 			}

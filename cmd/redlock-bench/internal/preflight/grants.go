@@ -10,15 +10,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
-	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // Parts of the ACL SETUSER command that the advice prints.
 const (
 	setUser     = "ACL SETUSER"
-	keyRule     = "~" + cluster.KeyRoot + "*"       // permits the benchmark's keys
-	channelRule = "&" + keyname.ChannelPrefix + "*" // permits the channels of Config.Fair
+	keyRule     = "~" + cluster.KeyRoot + "*"      // permits the benchmark's keys
+	channelRule = "&" + stored.ChannelPrefix + "*" // permits the channels of Config.Fair
 )
 
 // neededCommands returns the commands that the benchmark sends to n, in ACL notation. It

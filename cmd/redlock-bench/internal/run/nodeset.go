@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
 // parseRunNodes parses the values of a run's -nodes flag, of which there must be at least one. Like
@@ -40,7 +40,7 @@ func isCompose(text string) bool {
 // parseCompose parses compose[:PROJECT]. Its errors omit text, which may contain a password.
 func parseCompose(text string) (cli.NodeSet, error) {
 	_, project, named := strings.Cut(strings.TrimSpace(text), ":")
-	if named && (project == "" || keyname.Excerpt(project) != project) {
+	if named && (project == "" || stored.Excerpt(project) != project) {
 		return cli.NodeSet{}, errors.New("want compose or compose:PROJECT")
 	}
 	if strings.ContainsAny(project, ":@") {

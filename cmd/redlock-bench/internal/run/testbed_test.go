@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
-	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -21,7 +21,7 @@ import (
 func wantMarkers(t *testing.T, want int, clients ...*redis.Client) {
 	t.Helper()
 	for _, c := range clients {
-		if keys, err := c.Keys(t.Context(), "*"+keyname.Marker).Result(); len(keys) != want || err != nil {
+		if keys, err := c.Keys(t.Context(), "*"+stored.Marker).Result(); len(keys) != want || err != nil {
 			t.Errorf("%s: got markers %q, %v; want %d", c.Options().Addr, keys, err, want)
 		}
 	}
@@ -91,7 +91,7 @@ func TestRunDeletesMarkerOfLateNode(t *testing.T) {
 	var marker string
 	s.load = func(ctx context.Context, on testbed, _ *recording, _ *report) error {
 		err := late.Restart(ctx, redisproc.Wipe)
-		marker = on.prefix + keyname.Marker
+		marker = on.prefix + stored.Marker
 		for err == nil && !late.Has(marker) {
 			var lease peer.Lease
 			if lease, err = on.lockers[0].Acquire(ctx, "k"); err == nil {
@@ -116,7 +116,7 @@ func TestRunReportsMarkerThatItCannotDelete(t *testing.T) {
 		return clients[0].Do(ctx, "acl", "setuser", "default", "-del").Err()
 	}
 	r, err := s.run(t.Context())
-	if err != nil || len(r.Check.MarkersLeft) != 1 || !strings.Contains(text.String(), keyname.Marker) {
+	if err != nil || len(r.Check.MarkersLeft) != 1 || !strings.Contains(text.String(), stored.Marker) {
 		t.Errorf("got error %v, want the key named:\n%s", err, text)
 	}
 }

@@ -1,15 +1,4 @@
-// Package jobrecord defines the records of a job's last start and last success, and
-// decides what the nodes' copies of them mean. It does no I/O.
-//
-// A record is a string with a TTL. Its format is stored, so releases must agree on it:
-//
-//	quorumlock:job1 SEQ ID AFTER HOLD LIFE FINAL NAME
-//
-// HOLD and LIFE are in milliseconds, and FINAL is 0 or 1. AFTER and NAME may be empty, and
-// NAME may contain spaces. LIFE minus the key's remaining TTL is the record's age, so that
-// no wall clocks are compared. In a success, AFTER holds the run's duration instead, as in
-// "7200000ms", which earlier formats take for an ID. [Record] describes the other fields.
-package jobrecord
+package stored
 
 import (
 	"fmt"
@@ -20,15 +9,24 @@ import (
 	"unicode/utf8"
 )
 
+// The record of a job's last start or last success is a string with a TTL:
+//
+//	quorumlock:job1 SEQ ID AFTER HOLD LIFE FINAL NAME
+//
+// HOLD and LIFE are in milliseconds, and FINAL is 0 or 1. AFTER and NAME may be empty, and
+// NAME may contain spaces. LIFE minus the key's remaining TTL is the record's age, so that
+// no wall clocks are compared. In a success, AFTER holds the run's duration instead, as in
+// "7200000ms", which earlier formats take for an ID. [JobRecord] describes the other fields.
+
 // The range of a hold or period, and how long a record outlasts it.
 const (
-	MinHold   = 100 * time.Millisecond
-	MaxHold   = 32 * 24 * time.Hour
-	Retention = time.Hour
+	MinJobHold   = 100 * time.Millisecond
+	MaxJobHold   = 32 * 24 * time.Hour
+	JobRetention = time.Hour
 )
 
-// A Record describes one start or success. The zero Record means that there is none.
-type Record struct {
+// A JobRecord describes one start or success. The zero JobRecord means that there is none.
+type JobRecord struct {
 	Seq  int64         // greater than that of every copy that the writer read
 	ID   string        // random, and the same in all copies
 	Hold time.Duration // the writer's hold or period
@@ -47,25 +45,25 @@ type Record struct {
 	MinTTL time.Duration // the least result of TTL; it is not stored
 }
 
-// Exists reports whether r is not the zero Record.
-func (r Record) Exists() bool { return r.ID != "" }
+// Exists reports whether r is not the zero JobRecord.
+func (r JobRecord) Exists() bool { return r.ID != "" }
 
 // TTL returns how much longer the nodes should keep r, in whole milliseconds.
-func (r Record) TTL() time.Duration {
-	return max(r.MinTTL, r.Hold+Retention-r.Age).Truncate(time.Millisecond)
+func (r JobRecord) TTL() time.Duration {
+	return max(r.MinTTL, r.Hold+JobRetention-r.Age).Truncate(time.Millisecond)
 }
 
 // WasHeld reports whether r's hold had not ended the given time ago. That includes a hold
 // that began later.
-func (r Record) WasHeld(ago time.Duration) bool { return r.Exists() && r.Age-ago < r.Hold }
+func (r JobRecord) WasHeld(ago time.Duration) bool { return r.Exists() && r.Age-ago < r.Hold }
 
 // IsWithin reports whether r is younger than d.
-func (r Record) IsWithin(d time.Duration) bool { return r.Exists() && r.Age < d }
+func (r JobRecord) IsWithin(d time.Duration) bool { return r.Exists() && r.Age < d }
 
 // IsRecentFor reports whether the run whose success r records began less than nine tenths of period
 // ago. The other tenth keeps a call that comes a little early, as on a day of 23 hours, from
 // leaving a period without a run.
-func (r Record) IsRecentFor(period time.Duration) bool { return r.IsWithin(period/10*9 - r.Took) }
+func (r JobRecord) IsRecentFor(period time.Duration) bool { return r.IsWithin(period/10*9 - r.Took) }
 
 // maxAgeLoss is the most by which rewrites are assumed to have reduced a record's age.
 const maxAgeLoss = 10 * time.Second
@@ -75,7 +73,7 @@ const maxAgeLoss = 10 * time.Second
 //
 // Each rewrite makes a record look younger by its round trip, so a short run can seem to start after
 // its success. No other run starts within half a hold, so a start that is so close to r's is r's.
-func (r Record) AgeOfStart(recorded time.Duration) time.Duration {
+func (r JobRecord) AgeOfStart(recorded time.Duration) time.Duration {
 	derived := r.Age + r.Took
 	if derived-recorded < min(r.Hold/2, maxAgeLoss) {
 		return max(recorded, derived)
@@ -83,10 +81,10 @@ func (r Record) AgeOfStart(recorded time.Duration) time.Duration {
 	return recorded
 }
 
-const header = "quorumlock:job1"
+const jobHeader = "quorumlock:job1"
 
 // Format returns the value of a key that stores r with the given TTL.
-func (r Record) Format(ttl time.Duration) string {
+func (r JobRecord) Format(ttl time.Duration) string {
 	final := 0
 	if r.Final {
 		final = 1
@@ -96,7 +94,7 @@ func (r Record) Format(ttl time.Duration) string {
 		after = fmt.Sprintf("%dms", r.Took.Milliseconds())
 	}
 	hold := r.Hold + time.Millisecond - 1 // round up
-	return fmt.Sprintf("%s %d %s %s %d %d %d %s", header, r.Seq, r.ID, after, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
+	return fmt.Sprintf("%s %d %s %s %d %d %d %s", jobHeader, r.Seq, r.ID, after, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
 }
 
 // The most characters in a record's fields. Those of the numbers rule out overflows.
@@ -107,16 +105,16 @@ const (
 	maxNameLen      = 128
 )
 
-// Parse decodes the value of a key whose remaining TTL is ttl. It reports false if the
+// ParseJobRecord decodes the value of a key whose remaining TTL is ttl. It reports false if the
 // value is not a record.
-func Parse(value string, ttl time.Duration) (Record, bool) {
-	rest, hasHeader := strings.CutPrefix(value, header+" ")
+func ParseJobRecord(value string, ttl time.Duration) (JobRecord, bool) {
+	rest, hasHeader := strings.CutPrefix(value, jobHeader+" ")
 	if !hasHeader {
-		return Record{}, false
+		return JobRecord{}, false
 	}
 	fields := strings.SplitN(rest, " ", 7)
 	if len(fields) < 7 {
-		return Record{}, false
+		return JobRecord{}, false
 	}
 	id, after, final, name := fields[1], fields[2], fields[5], fields[6]
 	seq, seqOK := parseNumber(fields[0], maxSeqDigits)
@@ -126,9 +124,9 @@ func Parse(value string, ttl time.Duration) (Record, bool) {
 	finalOK := final == "0" || final == "1"
 	idsOK := id != "" && fitsID(id) && fitsID(after)
 	if !numbersOK || !finalOK || !idsOK || !fitsName(name) {
-		return Record{}, false
+		return JobRecord{}, false
 	}
-	r := Record{Seq: seq, ID: id, After: after, Hold: hold, Age: max(0, life-ttl), Final: final == "1", Name: name}
+	r := JobRecord{Seq: seq, ID: id, After: after, Hold: hold, Age: max(0, life-ttl), Final: final == "1", Name: name}
 	millis, hasUnit := strings.CutSuffix(after, "ms")
 	if took, ok := parseMillis(millis); hasUnit && ok {
 		r.Took, r.After = took, ""

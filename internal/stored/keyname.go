@@ -1,8 +1,4 @@
-// Package keyname names the keys that nodes store beside locks, and the channels on
-// which they notify waiters.
-//
-// The names are a stored format: processes of different releases must agree on them.
-package keyname
+package stored
 
 import "strings"
 

@@ -1,4 +1,4 @@
-package jobrecord
+package stored
 
 import (
 	"slices"
@@ -7,15 +7,15 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Copies holds each node's copy of a record, with ages as of one moment. An element is
+// JobCopies holds each node's copy of a record, with ages as of one moment. An element is
 // zero if the node has no copy or was not read.
-type Copies []Record
+type JobCopies []JobRecord
 
 // Latest returns the most recent record, or zero if there is none.
 //
 // One copy is enough, because the others may have been lost. Sequence numbers start again
 // after such a loss, so they decide only if a majority agrees. Otherwise the age does.
-func (c Copies) Latest() (latest Record) {
+func (c JobCopies) Latest() (latest JobRecord) {
 	for _, r := range c {
 		if !r.Exists() || c.isSuperseded(r) {
 			continue
@@ -31,7 +31,7 @@ func (c Copies) Latest() (latest Record) {
 }
 
 // isSuperseded reports whether a majority has records that were written after r.
-func (c Copies) isSuperseded(r Record) bool {
+func (c JobCopies) isSuperseded(r JobRecord) bool {
 	later := 0
 	for _, other := range c {
 		if other.Seq > r.Seq {
@@ -44,7 +44,7 @@ func (c Copies) isSuperseded(r Record) bool {
 // ageOf returns the age that a record has reached on a majority or, if it has fewer
 // copies, its least age. A minority that got it late, or whose clock was stepped, can then
 // neither prolong nor shorten its hold.
-func (c Copies) ageOf(id string) time.Duration {
+func (c JobCopies) ageOf(id string) time.Duration {
 	var ages []time.Duration
 	for _, r := range c {
 		if r.ID == id {
@@ -56,11 +56,11 @@ func (c Copies) ageOf(id string) time.Duration {
 }
 
 // Without returns c without the records that have the given IDs, except for final copies.
-func (c Copies) Without(ids []string) Copies {
+func (c JobCopies) Without(ids []string) JobCopies {
 	rest := slices.Clone(c)
 	for i, r := range rest {
 		if !r.Final && slices.Contains(ids, r.ID) {
-			rest[i] = Record{}
+			rest[i] = JobRecord{}
 		}
 	}
 	return rest
@@ -68,7 +68,7 @@ func (c Copies) Without(ids []string) Copies {
 
 // Next returns next, completed so that it can replace c. It does not shorten a hold that is in force.
 // Nor does a success that is recorded late hide a run that began after its own.
-func (c Copies) Next(next Record) Record {
+func (c JobCopies) Next(next JobRecord) JobRecord {
 	latest := c.Latest()
 	next.Hold = max(next.Hold, latest.Hold-latest.Age)
 	if latest.Exists() {
@@ -82,12 +82,12 @@ func (c Copies) Next(next Record) Record {
 
 // Repairs returns the latest record for each node that has none or an earlier one, and zero
 // for the others.
-func (c Copies) Repairs() Copies {
+func (c JobCopies) Repairs() JobCopies {
 	latest := c.Latest()
-	repairs := make(Copies, len(c))
+	repairs := make(JobCopies, len(c))
 	for i, r := range c {
 		if r.Seq < latest.Seq {
-			replacesOtherRun := r.Exists() && r.ID != latest.After // see Record.Final
+			replacesOtherRun := r.Exists() && r.ID != latest.After // see JobRecord.Final
 			repairs[i] = latest
 			repairs[i].Final = latest.Final || replacesOtherRun
 		}

@@ -1,8 +1,13 @@
-// Package roster decodes and encodes the strings in which nodes store the readers
-// of a lock and its queue of waiters.
-//
-// A roster is a header, the time at which its key expires, and one line for each
-// entry:
+package stored
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// A roster is the string in which a node stores the readers of a lock, or its queue of
+// waiters. It has a header, the time at which its key expires, and one line for each entry:
 //
 //	HEADER EXPIRY
 //	DEADLINE TEXT
@@ -11,13 +16,6 @@
 // Times are milliseconds on the roster's own clock, which reads EXPIRY minus the
 // key's PTTL. The key expires with its last entry. Redis nodes write rosters with
 // roster.lua.
-package roster
-
-import (
-	"fmt"
-	"strconv"
-	"strings"
-)
 
 // The headers of the two kinds of roster. Clients that do not know about readers
 // take ReadersHeader for the start of a lock token.
@@ -26,21 +24,21 @@ const (
 	QueueHeader   = "quorumlock queue\nv1 "
 )
 
-// An Entry is a reader or a waiter.
-type Entry struct {
+// A RosterEntry is a reader or a waiter.
+type RosterEntry struct {
 	Deadline int64  // the last millisecond at which the entry exists
 	Text     string // a reader's lock token, or an encoded [Waiter]
 }
 
 // A Roster is a decoded roster.
 type Roster struct {
-	Now     int64   // the reading of the roster's clock
-	Entries []Entry // the entries that have not expired
+	Now     int64         // the reading of the roster's clock
+	Entries []RosterEntry // the entries that have not expired
 }
 
-// Parse decodes the value of a key whose TTL is pttl milliseconds. It reports false
+// ParseRoster decodes the value of a key whose TTL is pttl milliseconds. It reports false
 // if value is not a roster with the given header, or if pttl is negative.
-func Parse(header, value string, pttl int64) (Roster, bool) {
+func ParseRoster(header, value string, pttl int64) (Roster, bool) {
 	value, ok := strings.CutPrefix(value, header)
 	first, value, complete := strings.Cut(value, "\n")
 	expiry, err := strconv.ParseInt(first, 10, 53)
@@ -51,7 +49,7 @@ func Parse(header, value string, pttl int64) (Roster, bool) {
 	for line := range strings.Lines(value) {
 		digits, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if deadline, err := strconv.ParseInt(digits, 10, 64); err == nil && deadline >= r.Now {
-			r.Entries = append(r.Entries, Entry{deadline, text})
+			r.Entries = append(r.Entries, RosterEntry{deadline, text})
 		}
 	}
 	return r, true

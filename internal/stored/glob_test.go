@@ -1,11 +1,11 @@
-package glob
+package stored
 
 import (
 	"strings"
 	"testing"
 )
 
-func TestMatch(t *testing.T) {
+func TestMatchGlob(t *testing.T) {
 	for _, c := range []struct {
 		pattern, s string
 		want       bool
@@ -15,8 +15,8 @@ func TestMatch(t *testing.T) {
 		{"[", "x", false}, {`\*`, "*", true}, {`\*`, "a", false}, {`a\`, `a\`, true}, {"", "", true}, {"", "a", false}, {"**a", "ba", true},
 		{"*ab*c", "aabxcc", true}, {"a*", "ba", false}, {strings.Repeat("*a", 50) + "b", strings.Repeat("a", 200), false},
 	} {
-		if got := Match(c.pattern, c.s); got != c.want {
-			t.Errorf("Match(%q, %q) = %v", c.pattern, c.s, got)
+		if got := MatchGlob(c.pattern, c.s); got != c.want {
+			t.Errorf("MatchGlob(%q, %q) = %v", c.pattern, c.s, got)
 		}
 	}
 }

@@ -1,9 +1,8 @@
-// Package glob matches keys against the patterns of Redis.
-package glob
+package stored
 
-// Match reports whether s matches pattern in the syntax of KEYS and SCAN: *, ?,
+// MatchGlob reports whether s matches pattern in the syntax of KEYS and SCAN: *, ?,
 // [abc], [^a-z] and backslash escapes. A slash has no special meaning.
-func Match(pattern, s string) bool {
+func MatchGlob(pattern, s string) bool {
 	// Only the last star ever has to match more, which keeps the time quadratic.
 	var afterStar, unmatched string
 	for {

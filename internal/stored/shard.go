@@ -1,4 +1,4 @@
-package keyname
+package stored
 
 import (
 	"strconv"
