@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 // scanCount is the number of keys that the server examines per SCAN call.
@@ -127,7 +127,7 @@ func hasErrorCode(err error, codes ...string) bool {
 	if !errors.As(err, &reply) {
 		return false
 	}
-	code, _, _ := strings.Cut(reason.Of(reply.Error()), " ")
+	code, _, _ := strings.Cut(redisreply.Reason(reply.Error()), " ")
 	return slices.Contains(codes, code)
 }
 

@@ -22,7 +22,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 var (
@@ -101,7 +101,7 @@ type redactedError struct {
 }
 
 // Error returns the error's text without the command arguments that Redis echoed, such as keys and tokens.
-func (e redactedError) Error() string { return reason.WithoutWords(e.err.Error()) }
+func (e redactedError) Error() string { return redisreply.WithoutWords(e.err.Error()) }
 func (e redactedError) Unwrap() error { return e.err }
 
 // runOwnerScript runs a script that returns an integer. Zero means that the caller

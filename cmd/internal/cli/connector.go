@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
-	"github.com/quorumlock/quorumlock/internal/replylimit"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 	"github.com/quorumlock/quorumlock/internal/stored"
 )
 
@@ -112,7 +112,7 @@ func NewClient(opts *redis.Options) *redis.Client {
 		if err != nil {
 			return nil, err
 		}
-		return replylimit.WrapConn(conn, maxReplyBytes), nil
+		return redisreply.LimitConn(conn, maxReplyBytes), nil
 	}
 	return redis.NewClient(&o)
 }

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 // An Error is an error reply from a node.
@@ -47,7 +47,7 @@ func Of(err error) Kind {
 	if !Is(err) || err.Error() == "redis: nil" { // redis.Nil is a null reply
 		return Other
 	}
-	text := reason.Of(err.Error())
+	text := redisreply.Reason(err.Error())
 	switch code, _, _ := strings.Cut(text, " "); code {
 	case "NOPERM":
 		// Before Redis 7.2: "this user has no permissions to access one of the

@@ -11,8 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/quorumlock/quorumlock/internal/reason"
-	"github.com/quorumlock/quorumlock/internal/tlserr"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 // remedies maps prefixes of error replies to suggested fixes. The first match wins.
@@ -57,7 +56,7 @@ var managedRemedies = []struct{ prefix, remedy string }{
 // unable to reconfigure. For OOM, MISCONF and NOREPLICAS, it names no command, unlike [Remedy].
 func ManagedRemedy(reply Error) string {
 	for _, r := range managedRemedies {
-		if strings.HasPrefix(reason.Of(reply.Error()), r.prefix) {
+		if strings.HasPrefix(redisreply.Reason(reply.Error()), r.prefix) {
 			return r.remedy
 		}
 	}
@@ -82,7 +81,7 @@ var deniedCommand = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`
 func Remedy(err error) string {
 	var reply errorReply
 	if errors.As(err, &reply) {
-		text := reason.Of(reply.Error())
+		text := redisreply.Reason(reply.Error())
 		if strings.HasPrefix(text, "NOAUTH") && errors.As(err, new(SentinelMasterError)) {
 			return "configure the master's password, in the client's Password or a Sentinel URL's option password"
 		}
@@ -102,24 +101,24 @@ func Remedy(err error) string {
 		remote  *net.OpError
 		dns     *net.DNSError
 		slow    net.Error
-		alert   tlserr.Kind // set only if the node is known to have sent it
+		alert   redisreply.TLSFailure // set only if the node is known to have sent it
 	)
 	if errors.As(err, &remote) && remote.Op == "remote error" {
-		alert = tlserr.Of(remote.Err)
+		alert = redisreply.ClassifyTLS(remote.Err)
 	}
-	switch kind := tlserr.Of(err); {
-	case kind == tlserr.UnknownAuthority:
+	switch kind := redisreply.ClassifyTLS(err); {
+	case kind == redisreply.UnknownAuthority:
 		return "add the CA that signed the node's certificate to TLSConfig.RootCAs (-cacert in the commands)"
-	case kind == tlserr.WrongHost:
+	case kind == redisreply.WrongHost:
 		return "use a host name listed in the node's certificate, or set TLSConfig.ServerName to one in Go code; " +
 			"the URL option skip_verify=true turns off all verification"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "renew the node's certificate, or correct this machine's clock"
 	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, ErrNoTLS):
 		return "check that the node is responsive, and whether this port uses TLS (rediss://) or not (redis://)"
-	case alert == tlserr.ClientRejected, alert == tlserr.ClientUnobtainable:
+	case alert == redisreply.ClientRejected, alert == redisreply.ClientUnobtainable:
 		return useClientCertificate
-	case alert == tlserr.HandshakeFailure:
+	case alert == redisreply.HandshakeFailure:
 		return "if the node requires a client certificate, " + useClientCertificate
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "check the host name and that the node is running; a stopped container or pod has no DNS record"

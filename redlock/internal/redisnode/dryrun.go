@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 	"github.com/quorumlock/quorumlock/internal/stored"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
@@ -123,7 +123,7 @@ func (c *redisConn) tryScripts(ctx context.Context, key string, fenced bool, kno
 			if f.RefusedScripts == nil {
 				f.RefusedScripts = make(map[string]string)
 			}
-			f.RefusedScripts[run.name] = reason.WithoutWords(reason.Of(err.Error()))
+			f.RefusedScripts[run.name] = redisreply.WithoutWords(redisreply.Reason(err.Error()))
 		}
 	}
 	return nil

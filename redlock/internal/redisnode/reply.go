@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -215,7 +215,7 @@ func isRedirect(errReply error) bool {
 // redactTokens removes cmd's tokens from an error reply. Some servers echo all or
 // part of a command's arguments.
 func redactTokens(text string, cmd command) string {
-	text = reason.WithoutWords(text)
+	text = redisreply.WithoutWords(text)
 	for _, op := range cmd {
 		for _, token := range []node.Token{op.Token, op.Previous} {
 			if len(token) > 8 { // a shorter token could match an ordinary word

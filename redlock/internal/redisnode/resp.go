@@ -8,8 +8,7 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/quorumlock/quorumlock/internal/reason"
-	"github.com/quorumlock/quorumlock/internal/replylimit"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 // This file implements the subset of RESP2 and RESP3 that lock operations need.
@@ -86,7 +85,7 @@ var errNotRESP = errors.New("reply is not valid Redis protocol (RESP)")
 // Size limits for replies.
 const (
 	longestText = 512 << 20 // the largest string that Redis accepts
-	longestLine = replylimit.MaxLine
+	longestLine = redisreply.MaxLine
 	longestList = 1 << 16 // more elements than any batch has
 )
 
@@ -132,7 +131,7 @@ func (r *respReader) readValue() (value, error) {
 	case '+':
 		return value{kind: valueText, text: line[1:]}, nil
 	case '-':
-		return value{kind: valueError, text: []byte(reason.Of(string(line[1:])))}, nil
+		return value{kind: valueError, text: []byte(redisreply.Reason(string(line[1:])))}, nil
 	case ':':
 		n, err := strconv.ParseInt(string(line[1:]), 10, 64)
 		if err != nil {
@@ -166,7 +165,7 @@ func (r *respReader) readValue() (value, error) {
 		}
 		text, err := r.readBulk(int(n))
 		if kind == '!' && err == nil {
-			return value{kind: valueError, text: []byte(reason.Of(string(text)))}, nil
+			return value{kind: valueError, text: []byte(redisreply.Reason(string(text)))}, nil
 		}
 		if kind == '=' && err == nil { // RESP3 returns INFO as a verbatim string with the prefix "txt:"
 			if len(text) < 4 || text[3] != ':' {

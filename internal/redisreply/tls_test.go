@@ -1,4 +1,4 @@
-package tlserr
+package redisreply
 
 import (
 	"crypto/tls"
@@ -9,30 +9,30 @@ import (
 	"testing"
 )
 
-func TestOfFindsWrappedErrors(t *testing.T) {
+func TestClassifyTLSFindsWrappedErrors(t *testing.T) {
 	for _, test := range []struct {
 		err  error
-		want Kind
+		want TLSFailure
 	}{
-		{nil, Other},
-		{io.EOF, Other},
+		{nil, OtherFailure},
+		{io.EOF, OtherFailure},
 		{fmt.Errorf("dial: %w", x509.UnknownAuthorityError{}), UnknownAuthority},
 		{fmt.Errorf("dial: %w", x509.HostnameError{Certificate: new(x509.Certificate), Host: "a"}), WrongHost},
-		{x509.CertificateInvalidError{Reason: x509.Expired}, Other},
+		{x509.CertificateInvalidError{Reason: x509.Expired}, OtherFailure},
 		{tls.AlertError(40), HandshakeFailure},
 	} {
-		if got := Of(test.err); got != test.want {
-			t.Errorf("Of(%v) = %d, want %d", test.err, got, test.want)
+		if got := ClassifyTLS(test.err); got != test.want {
+			t.Errorf("ClassifyTLS(%v) = %d, want %d", test.err, got, test.want)
 		}
 	}
 }
 
-func TestOfKnowsEveryAlertAboutCertificates(t *testing.T) {
+func TestClassifyTLSKnowsEveryAlertAboutCertificates(t *testing.T) {
 	for code := range 256 {
 		err := tls.AlertError(code)
-		kind := Of(err)
+		kind := ClassifyTLS(err)
 		if got, want := kind == ClientRejected || kind == ClientUnobtainable, strings.Contains(err.Error(), "certificate"); got != want {
-			t.Errorf("Of(%v) = %d", err, kind)
+			t.Errorf("ClassifyTLS(%v) = %d", err, kind)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package reason
+package redisreply
 
 import "testing"
 
@@ -38,7 +38,7 @@ func TestReasonIsTheSameInEveryVersion(t *testing.T) {
 		"": {""},
 	} {
 		for _, text := range texts {
-			if got := Of(text); got != want {
+			if got := Reason(text); got != want {
 				t.Errorf("%s\ngot %q,\nwant %q", text, got, want)
 			}
 		}

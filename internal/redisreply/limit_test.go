@@ -1,4 +1,4 @@
-package replylimit_test
+package redisreply_test
 
 import (
 	"errors"
@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/replylimit"
+	"github.com/quorumlock/quorumlock/internal/redisreply"
 )
 
 func TestCheckLimitsRepliesHoweverTheyAreSplit(t *testing.T) {
@@ -33,21 +33,21 @@ func TestCheckLimitsRepliesHoweverTheyAreSplit(t *testing.T) {
 		{"=100000\r\n", "100000 bytes"},
 		{"!100000\r\n", "100000 bytes"},
 		{strings.Repeat("+OK\r\n", 20_001), "100000 bytes"},
-		{"(" + strings.Repeat("9", replylimit.MaxLine), "a line"},
+		{"(" + strings.Repeat("9", redisreply.MaxLine), "a line"},
 		{"*99999999999999999999\r\n", "invalid length"},
 		{"*-2\r\n", "invalid length"},
 		{"$?\r\n", "invalid length"},
 		{"$1\n", "invalid length"},
 	} {
 		for _, size := range []int{1, 7, len(test.reply)} {
-			c := replylimit.Checker{MaxBytes: maxBytes}
+			c := redisreply.Checker{MaxBytes: maxBytes}
 			var err error
 			for part := range slices.Chunk([]byte(test.reply), size) {
 				err = c.Check(part)
 			}
 			ok := err == nil
 			if test.cause != "" {
-				ok = errors.Is(err, replylimit.ErrRejected) && strings.Contains(err.Error(), test.cause)
+				ok = errors.Is(err, redisreply.ErrRejected) && strings.Contains(err.Error(), test.cause)
 			}
 			if !ok {
 				t.Errorf("%.40q in parts of %d: got %v, want cause %q", test.reply, size, err, test.cause)
@@ -57,7 +57,7 @@ func TestCheckLimitsRepliesHoweverTheyAreSplit(t *testing.T) {
 }
 
 func TestResetRenewsLimitsButKeepsError(t *testing.T) {
-	c := replylimit.Checker{MaxBytes: 15}
+	c := redisreply.Checker{MaxBytes: 15}
 	reply := []byte("*2000000\r\n")
 	for range 3 {
 		c.Reset()
@@ -67,7 +67,7 @@ func TestResetRenewsLimitsButKeepsError(t *testing.T) {
 	}
 	c.Check(reply)
 	c.Reset()
-	if err := c.Check([]byte("+OK\r\n")); !errors.Is(err, replylimit.ErrRejected) {
+	if err := c.Check([]byte("+OK\r\n")); !errors.Is(err, redisreply.ErrRejected) {
 		t.Errorf("after an error: got %v", err)
 	}
 }

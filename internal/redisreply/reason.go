@@ -1,7 +1,4 @@
-// Package reason normalizes Redis and Valkey error replies. It removes the
-// version-specific text that servers add to script errors, so that an error
-// starts with the same code, such as READONLY, inside and outside a script.
-package reason
+package redisreply
 
 import (
 	"regexp"
@@ -13,11 +10,11 @@ var (
 	// location may appear twice:
 	//	ERR Error running script (call to f_2067…): @user_script:1: @user_script: 1: -READONLY You can't write …
 	// An error caught by redis.pcall and returned by the script has only the location.
-	before = regexp.MustCompile(`^(?:ERR Error running script \(call to f_[0-9a-f]{40}\): )?(?:@\w+: ?\d+: )+-?`)
+	scriptPrefix = regexp.MustCompile(`^(?:ERR Error running script \(call to f_[0-9a-f]{40}\): )?(?:@\w+: ?\d+: )+-?`)
 	// Since Redis 7.0, the hash and location follow the error. Valkey omits the hash:
 	//	READONLY You can't write … script: 2067…, on @user_script:1.
-	behind = regexp.MustCompile(` script: (?:[^ ]+, )?on @\w+:\d+\.$`)
-	code   = regexp.MustCompile(`^[A-Z]+ `)
+	scriptSuffix = regexp.MustCompile(` script: (?:[^ ]+, )?on @\w+:\d+\.$`)
+	code         = regexp.MustCompile(`^[A-Z]+ `)
 )
 
 // WithoutWords removes the echoed arguments from an "unknown command" error,
@@ -27,14 +24,15 @@ func WithoutWords(text string) string {
 	return text
 }
 
-// Of returns the error reply text without the script hash and location. If
-// removing a prefix leaves no error code, Of adds the code ERR.
-func Of(text string) string {
-	if place := before.FindString(text); place != "" {
+// Reason returns the error reply text without the script hash and location, so that it starts with
+// the same code, such as READONLY, inside and outside a script and in every version. If
+// removing a prefix leaves no error code, Reason adds the code ERR.
+func Reason(text string) string {
+	if place := scriptPrefix.FindString(text); place != "" {
 		text = text[len(place):]
 		if !code.MatchString(text) {
 			text = "ERR " + text
 		}
 	}
-	return strings.TrimSuffix(text, behind.FindString(text))
+	return strings.TrimSuffix(text, scriptSuffix.FindString(text))
 }

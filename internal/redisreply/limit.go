@@ -1,9 +1,4 @@
-// Package replylimit keeps a server's replies from exhausting memory in go-redis, which allocates an
-// aggregate as soon as it reads the declared length, and reads a line of any length.
-//
-// The limits apply to the sum of all replies to one command or pipeline, including push messages and
-// attributes, so splitting or nesting a value does not evade them. go-redis limits the depth itself.
-package replylimit
+package redisreply
 
 import (
 	"bytes"
@@ -32,7 +27,12 @@ type rejection string
 func (r rejection) Error() string        { return ErrRejected.Error() + ": " + string(r) }
 func (r rejection) Is(target error) bool { return target == ErrRejected }
 
-// A Checker follows the replies on one connection. It is not safe for concurrent use.
+// A Checker follows the replies on one connection, and keeps them from exhausting memory in go-redis,
+// which allocates an aggregate as soon as it reads the declared length, and reads a line of any length.
+// It is not safe for concurrent use.
+//
+// The limits apply to the sum of all replies to one command or pipeline, including push messages and
+// attributes, so splitting or nesting a value does not evade them. go-redis limits the depth itself.
 type Checker struct {
 	MaxBytes int // the limit on the size of the replies between two calls of Reset
 

@@ -1,12 +1,12 @@
-package replylimit
+package redisreply
 
 import (
 	"net"
 	"syscall"
 )
 
-// WrapConn returns conn with a [Checker] on its reads, for a go-redis client that does not subscribe.
-func WrapConn(conn net.Conn, maxBytes int) net.Conn {
+// LimitConn returns conn with a [Checker] on its reads, for a go-redis client that does not subscribe.
+func LimitConn(conn net.Conn, maxBytes int) net.Conn {
 	checked := &checkedConn{Conn: conn, limits: Checker{MaxBytes: maxBytes}}
 	raw, ok := conn.(syscall.Conn)
 	if !ok {
