@@ -19,12 +19,7 @@ import (
 
 // Two service instances share one Redis store.
 func TestIdempotentRunsOnceAcrossInstances(t *testing.T) {
-	redisproc.Require(t)
-	shared, err := redisproc.Start(t.Context(), redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { shared.Close() })
+	shared := redisproc.StartForTest(t, redisproc.Options{})
 	var runs atomic.Int64
 	end := make(chan struct{})
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -27,15 +27,10 @@ var serverConfig = redlock.Config{TTL: 30 * time.Second, NodeTimeout: serverTTL 
 // them at once.
 func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 	t.Helper()
-	redisproc.Require(t)
 	var servers []*redisproc.Server
 	var nodes []redlock.Node
 	for range 3 {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, redisproc.Options{}).Server
 		servers = append(servers, s)
 		nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute}))
 	}
@@ -152,11 +147,7 @@ func TestOnlyBestEffortProceedsWithoutQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server, err := redisproc.Start(t.Context(), redisproc.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer server.Close()
+			server := redisproc.StartForTest(t, redisproc.Options{})
 			lockConfig := serverConfig
 			lockConfig.BestEffort, lockConfig.MaxTTL = c.bestEffort, time.Hour // the first quarantine outlasts the test
 			locker, err := redlock.Dial([]string{server.Addr()}, lockConfig)
@@ -215,11 +206,7 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 		for range 3 {
 			var nodes []redlock.Node
 			for _, s := range servers {
-				p, err := redisproc.NewProxy(s.Addr())
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(p.Close)
+				p := redisproc.ProxyForTest(t, s.Addr())
 				p.Late(roundTrip / 2)
 				p.Lag(roundTrip / 2)
 				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: p.Addr(), DialTimeout: time.Minute}))

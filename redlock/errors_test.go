@@ -120,12 +120,7 @@ func TestErrorDoesNotWrapOtherCallersFailure(t *testing.T) {
 // Redis echoes the arguments of an unknown or renamed command in its error
 // reply, and they may include the token.
 func TestUnknownCommandErrorOmitsToken(t *testing.T) {
-	redisproc.Require(t)
-	server, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--rename-command", "EVALSHA", ""}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { server.Close() })
+	server := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--rename-command", "EVALSHA", ""}})
 	nodes := []Node{Redis(&redis.Options{Addr: server.Addr(), DialTimeout: hangTimeout})}
 	MarkUnused(t, nodes, realServerConfig())
 	l, err := New(nodes, realServerConfig())

@@ -91,13 +91,8 @@ func TestApplicationKeyIsReportedAsNotALock(t *testing.T) {
 // realNodes starts three Redis servers and returns a URL and a client for each.
 func realNodes(t *testing.T) (urls []string, clients []*redis.Client) {
 	t.Helper()
-	redisproc.Require(t)
 	for range 3 {
-		server, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { server.Close() })
+		server := redisproc.StartForTest(t, redisproc.Options{})
 		client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 		t.Cleanup(func() { client.Close() })
 		urls, clients = append(urls, "redis://"+server.Addr()+"?dial_timeout=2m"), append(clients, client)

@@ -89,11 +89,7 @@ var callsThatDoNotWait = map[string]callUnderFault{
 func lockerBehindProxy(t *testing.T, s *redisproc.TestServer, cfg redlock.Config, denied ...any) (*redlock.Locker, *redisproc.Proxy) {
 	t.Helper()
 	s.Do(append([]any{"acl", "setuser", "locks", "on", ">secret", "~*", "+@all"}, denied...)...)
-	p, err := redisproc.NewProxy(s.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.Close)
+	p := redisproc.ProxyForTest(t, s.Addr())
 	o := &redis.Options{Addr: p.Addr(), Username: "locks", Password: "secret", DialTimeout: batchtest.HangTimeout}
 	nodes := []redlock.Node{redlock.Redis(o)}
 	redlock.MarkUnused(t, nodes, cfg)

@@ -89,11 +89,7 @@ func TestWatchReportsExclusions(t *testing.T) {
 		{"missing marker", "is quarantined for", []any{"del", marker}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--maxmemory-policy", "allkeys-lru"}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.Close()
+			s := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--maxmemory-policy", "allkeys-lru"}})
 			admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 			defer admin.Close()
 			if err := admin.Do(t.Context(), test.setup...).Err(); err != nil {

@@ -10,11 +10,7 @@ import (
 
 func TestRunDefaultsToRESP2(t *testing.T) {
 	server := redisproc.StartForTest(t, redisproc.Options{})
-	proxy, err := redisproc.NewProxy(server.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer proxy.Close()
+	proxy := redisproc.ProxyForTest(t, server.Addr())
 	for option, want := range map[string]string{"": "2", "&protocol=3": "3"} {
 		nodes := "redis://" + proxy.Addr() + "?dial_timeout=1m" + option
 		proxy.Record()

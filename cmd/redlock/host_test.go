@@ -59,14 +59,11 @@ func newHost(t *testing.T, prefixes ...string) *host {
 // newUnusedHost is like newHost, but leaves the servers without markers.
 func newUnusedHost(t *testing.T, o redisproc.Options) *host {
 	t.Parallel()
-	redisproc.Require(t)
 	restoreSignals()
 	h := &host{T: t, dir: t.TempDir()}
 	var addrs []string
 	for range 3 {
-		s, err := redisproc.Start(t.Context(), o)
-		h.must(err)
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, o).Server
 		h.servers, addrs = append(h.servers, s), append(addrs, nodeURL(s.Addr()))
 	}
 	self, err := os.Executable()
@@ -196,9 +193,7 @@ func (s *script) awaitOutput(text string) {
 func (h *host) startProxies() (proxies []*redisproc.Proxy, nodes string) {
 	var urls []string
 	for _, s := range h.servers {
-		p, err := redisproc.NewProxy(s.Addr())
-		h.must(err)
-		h.Cleanup(p.Close)
+		p := redisproc.ProxyForTest(h, s.Addr())
 		proxies, urls = append(proxies, p), append(urls, nodeURL(p.Addr()))
 	}
 	return proxies, strings.Join(urls, ",")

@@ -32,19 +32,7 @@ var (
 
 func serve(t testing.TB, args ...string) *redisproc.Server {
 	t.Helper()
-	redisproc.Require(t)
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
-	defer cancel()
-	server, err := redisproc.Start(ctx, redisproc.Options{Args: args})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := server.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return server
+	return redisproc.StartForTest(t, redisproc.Options{Args: args}).Server
 }
 
 func dial(t testing.TB, addr string) *redis.Client {
@@ -120,7 +108,7 @@ func cluster(t *testing.T, masters int) (*redis.ClusterClient, []*redis.Client) 
 	defer cancel()
 	var nodes []*redis.Client
 	for range masters {
-		nodes = append(nodes, dial(t, serveInCluster(ctx, t).Addr()))
+		nodes = append(nodes, dial(t, redisproc.StartForTest(t, redisproc.Options{Cluster: true}).Addr()))
 	}
 	slots := make([]int, 16384)
 	for i := range slots {
@@ -171,15 +159,6 @@ func ring(t *testing.T) (*redis.Ring, []*redis.Client) {
 	client := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a, "b": b}, ContextTimeoutEnabled: true})
 	t.Cleanup(func() { client.Close() })
 	return client, []*redis.Client{dial(t, a), dial(t, b)}
-}
-
-// serveInCluster starts a server in cluster mode.
-func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
-	t.Helper()
-	server, err := redisproc.Start(ctx, redisproc.Options{Cluster: true})
-	must(t, err)
-	t.Cleanup(func() { server.Close() })
-	return server
 }
 
 // info returns the named field from a section of the server's INFO reply.

@@ -230,16 +230,14 @@ func TestCallIsRetriedAfterLostReply(t *testing.T) {
 	} {
 		for _, lost := range []int{1, 2} { // lose the claim's reply, or also the completion's
 			t.Run(fmt.Sprint(name, ", ", lost), func(t *testing.T) {
-				proxy, err := redisproc.NewProxy(server.Addr())
-				must(t, err)
-				defer proxy.Close()
+				proxy := redisproc.ProxyForTest(t, server.Addr())
 				options.Addr, options.ContextTimeoutEnabled = proxy.Addr(), true
 				client := redis.NewClient(options)
 				defer client.Close()
 				g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{})
 				r := asked
 				r.Key.Value = fmt.Sprint(name, lost)
-				_, _, err = g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: name + fmt.Sprint(lost)}, Fingerprint: printOfX}, answers(nil, ""))
+				_, _, err := g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: name + fmt.Sprint(lost)}, Fingerprint: printOfX}, answers(nil, ""))
 				must(t, err)
 
 				var runs atomic.Int32
@@ -284,9 +282,7 @@ func (c impatientConn) Read(b []byte) (int, error) {
 // the server is reachable again.
 func TestClaimWithoutReplyDoesNotBlockKey(t *testing.T) {
 	server := serve(t)
-	proxy, err := redisproc.NewProxy(server.Addr())
-	must(t, err)
-	t.Cleanup(proxy.Close)
+	proxy := redisproc.ProxyForTest(t, server.Addr())
 	client := redis.NewClient(&redis.Options{
 		Addr: proxy.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -301,7 +297,7 @@ func TestClaimWithoutReplyDoesNotBlockKey(t *testing.T) {
 	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{Lease: time.Hour, Retention: 3 * time.Hour})
 	warm := asked
 	warm.Key.Operation = "warm up" // loads the scripts into the server's cache
-	_, _, err = g.Do(t.Context(), warm, answers(nil, ""))
+	_, _, err := g.Do(t.Context(), warm, answers(nil, ""))
 	must(t, err)
 
 	var runs atomic.Int32

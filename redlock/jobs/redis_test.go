@@ -80,21 +80,13 @@ func (z zone) nodes() string {
 // startZoneServers starts three servers, each in its own zone. Zones are 2 ms apart.
 func startZoneServers(t *testing.T) (servers []*redisproc.Server, zones []zone) {
 	for range 3 {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, redisproc.Options{}).Server
 		servers = append(servers, s)
 	}
 	for _, near := range servers {
 		var z zone
 		for _, s := range servers {
-			p, err := redisproc.NewProxy(s.Addr())
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(p.Close)
+			p := redisproc.ProxyForTest(t, s.Addr())
 			if s != near {
 				p.Away(2 * time.Millisecond)
 			}

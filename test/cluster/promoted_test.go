@@ -42,9 +42,7 @@ func promoted(s *scenario) {
 		var all []redlock.Node
 		var own []*redisproc.Proxy
 		for i, n := range append(slices.Clone(s.nodes), replica) {
-			link, err := redisproc.NewProxy(n.Addr())
-			s.must(err)
-			s.Cleanup(link.Close)
+			link := redisproc.ProxyForTest(s, n.Addr())
 			own = append(own, link)
 			if i < len(s.nodes) {
 				all = append(all, redlock.Redis(&redis.Options{Addr: link.Addr()}))

@@ -72,11 +72,7 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 			started := startAll(t, ctx, b.nodes, []bool{false, false, false})
 			skipQuarantine(t, ctx, started)
 			for i, n := range started {
-				link, err := redisproc.NewProxy(n.Addr())
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(link.Close)
+				link := redisproc.ProxyForTest(t, n.Addr())
 				link.Away(roundTrips[i])
 				all, voters = append(all, proxiedNode{n, link}), append(voters, "redis://"+link.Addr())
 			}

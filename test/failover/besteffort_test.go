@@ -91,7 +91,7 @@ func TestClusterUpgrade(t *testing.T) {
 		"shards from a URL":    newLocker(t, bestEffortConfig("lock:"), parseNodes(t, shards)...),
 		"slot from a client":   newLocker(t, bestEffortConfig(prefix), redlock.FromClient(client)),
 		"slot from a URL":      newLocker(t, bestEffortConfig(prefix), fromURL(t, c.url())),
-		"slot and two servers": marked("{marked}:", parseNodes(t, c.url(), startServer(ctx, t).Addr(), startServer(ctx, t).Addr())...),
+		"slot and two servers": marked("{marked}:", parseNodes(t, c.url(), startServer(t).Addr(), startServer(t).Addr())...),
 	}
 	lockOnce(ctx, t, stopped)
 	leases := map[string]*redlock.Lease{}

@@ -28,9 +28,7 @@ func TestAnyBracesWorkOnEveryDeployment(t *testing.T) {
 		})
 	}
 	startNode := func(ctx context.Context, t *testing.T, o redisproc.Options, setup ...any) []redlock.Node {
-		s, err := redisproc.Start(ctx, o)
-		must(t, err)
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, o).Server
 		must(t, connect(t, s).Do(ctx, setup...).Err())
 		return parseNodes(t, "redis://"+s.Addr())
 	}

@@ -44,7 +44,7 @@ func TestHealthyDeployments(t *testing.T) {
 	ctx := testContext(t)
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: 15 * time.Second})
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(10)})
-	plain := startServer(ctx, t)
+	plain := startServer(t)
 	cfg := patientConfig()
 	for _, url := range []string{c.url(), g.url(), plain.Addr()} {
 		provision(ctx, t, cfg, fromURL(t, url))
@@ -301,7 +301,7 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 func TestPlainClientStoresOnlyLockAndMarker(t *testing.T) {
 	redisproc.Require(t)
 	ctx := testContext(t)
-	client := connect(t, startServer(ctx, t))
+	client := connect(t, startServer(t))
 	provision(ctx, t, redlock.Config{}, redlock.FromClient(client))
 	_, err := newLocker(t, redlock.Config{}, redlock.FromClient(client)).Acquire(ctx, "k")
 	must(t, err)

@@ -145,12 +145,9 @@ func (c cluster) otherMaster(s *redisproc.Server) *redisproc.Server {
 	return c.Members()[0]
 }
 
-func startServer(ctx context.Context, t testing.TB) *redisproc.Server {
+func startServer(t testing.TB) *redisproc.Server {
 	t.Helper()
-	s, err := redisproc.Start(ctx, redisproc.Options{})
-	must(t, err)
-	t.Cleanup(func() { s.Close() })
-	return s
+	return redisproc.StartForTest(t, redisproc.Options{}).Server
 }
 
 // connect returns a client for one server.

@@ -236,9 +236,7 @@ func TestClusterClientLookup(t *testing.T) {
 			lockBothWays(t, client)
 		},
 		"only the client knows the members": func(t *testing.T) {
-			seed, err := redisproc.NewProxy(c.Addrs()[0])
-			must(t, err)
-			defer seed.Close()
+			seed := redisproc.ProxyForTest(t, c.Addrs()[0])
 			client := newClient(t, &redis.ClusterOptions{Addrs: []string{seed.Addr()}})
 			must(t, client.Set(ctx, "k", 1, 0).Err())
 			seed.Cut()

@@ -22,9 +22,7 @@ type mistake struct {
 
 func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 	// No client connects, but if one did, it would reach a port of this test.
-	refuser, err := redisproc.NewProxy("")
-	must(t, err)
-	defer refuser.Close()
+	refuser := redisproc.ProxyForTest(t, "")
 	refuser.Cut()
 	addrs := []string{refuser.Addr()}
 	failover := &redis.FailoverOptions{MasterName: "m", SentinelAddrs: addrs}
@@ -151,7 +149,7 @@ func TestOutdatedServerIsRefused(t *testing.T) {
 func TestMissingPasswordErrorNamesFix(t *testing.T) {
 	redisproc.Require(t)
 	ctx := testContext(t)
-	s := startServer(ctx, t)
+	s := startServer(t)
 	must(t, connect(t, s).ConfigSet(ctx, "requirepass", secret).Err())
 	checkRefused(ctx, t, redlock.Config{}, redlock.FromClient(connect(t, s)), "NOAUTH", "configure the node's password")
 }

@@ -73,7 +73,7 @@ func BenchmarkOutage(b *testing.B) {
 
 // plainOutage kills a server, and restarts it at once without its data.
 func plainOutage(ctx context.Context, t testing.TB, _ fault) outageSetup {
-	s := startServer(ctx, t)
+	s := startServer(t)
 	return outageSetup{"", [][]redlock.Node{parseNodes(t, s.Addr()), {redlock.FromClient(connect(t, s))}}, func() {
 		must(t, errors.Join(s.Kill(), s.Restart(ctx, redisproc.Wipe)))
 	}}
@@ -102,7 +102,7 @@ func sentinelOutage(ctx context.Context, t testing.TB, f fault) outageSetup {
 func withTwoServers(start outageStarter) outageStarter {
 	return func(ctx context.Context, t testing.TB, f fault) outageSetup {
 		s := start(ctx, t, f)
-		others := parseNodes(t, startServer(ctx, t).Addr(), startServer(ctx, t).Addr())
+		others := parseNodes(t, startServer(t).Addr(), startServer(t).Addr())
 		for i := range s.ways {
 			s.ways[i] = append(s.ways[i], others...)
 		}

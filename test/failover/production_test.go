@@ -30,12 +30,12 @@ func guideCommand(t *testing.T) string {
 // The user starts a client without preparing the servers. No message suggests a way around the wait.
 func TestProductionGuideNeedsNoInit(t *testing.T) {
 	ctx := scenario(t)
-	s := startServer(ctx, t)
+	s := startServer(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never, Args: minReplicas(10)})
 	c := startCluster(ctx, t, redisproc.ClusterOptions{NodeTimeout: 15 * time.Second, Args: partialCoverage})
 	sentinelClient, clusterClient := g.newClient(), c.newClient()
 	t.Cleanup(func() { sentinelClient.Close(); clusterClient.Close() })
-	three := startServer(ctx, t).Addr() + "," + startServer(ctx, t).Addr() + "," + startServer(ctx, t).Addr()
+	three := startServer(t).Addr() + "," + startServer(t).Addr() + "," + startServer(t).Addr()
 
 	type setup struct {
 		url    string

@@ -199,7 +199,7 @@ func TestFailedSentinelDoesNotBlockReconnecting(t *testing.T) {
 
 func TestFailoverOfOneNodeAmongThreeCausesNoOutage(t *testing.T) {
 	ctx := scenario(t)
-	plain := []*redisproc.Server{startServer(ctx, t), startServer(ctx, t)}
+	plain := []*redisproc.Server{startServer(t), startServer(t)}
 	failing := startSentinels(ctx, t, redisproc.SentinelOptions{Args: anyLag})
 	stable := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})
 	others := map[string]func(way string) []redlock.Node{

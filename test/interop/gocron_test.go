@@ -154,12 +154,7 @@ func startSchedule(t *testing.T, locker *redlock.Locker) logLines {
 }
 
 func TestGocronRecipeLogsWrongPassword(t *testing.T) {
-	redisproc.Require(t)
-	server, err := redisproc.Start(t.Context(), redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { server.Close() })
+	server := redisproc.StartForTest(t, redisproc.Options{})
 	admin := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer admin.Close()
 	if err := admin.ConfigSet(t.Context(), "requirepass", "right").Err(); err != nil {

@@ -119,11 +119,9 @@ func TestWrapperKeepsLongTTL(t *testing.T) {
 
 func TestWrapperTakesFreeKeyWithShortWait(t *testing.T) {
 	direct, _ := startServer(t)
-	proxy, err := redisproc.NewProxy(direct.Options().Addr)
-	must(t, err)
-	t.Cleanup(proxy.Close)
+	proxy := redisproc.ProxyForTest(t, direct.Options().Addr)
 	proxy.Away(40 * time.Millisecond) // connecting takes several round trips
-	_, err = newLocks(t, redis.NewClient(&redis.Options{Addr: proxy.Addr()})).Lock(t.Context(), "k", ttl, 100*time.Millisecond)
+	_, err := newLocks(t, redis.NewClient(&redis.Options{Addr: proxy.Addr()})).Lock(t.Context(), "k", ttl, 100*time.Millisecond)
 	must(t, err)
 }
 

@@ -18,12 +18,7 @@ var durable = []string{"--appendonly", "yes", "--appendfsync", "always"}
 func startNodes(t *testing.T, n int, args ...string) (urls []string) {
 	t.Helper()
 	for range n {
-		server, err := redisproc.Start(t.Context(), redisproc.Options{Args: args})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { server.Close() })
-		urls = append(urls, "redis://"+server.Addr())
+		urls = append(urls, "redis://"+redisproc.StartForTest(t, redisproc.Options{Args: args}).Addr())
 	}
 	return urls
 }

@@ -155,15 +155,10 @@ func TestFormatUptimeUsesTwoUnits(t *testing.T) {
 
 // Correctly configured servers pass the audit, and their passwords never appear in the output.
 func TestDoctorOnRealServers(t *testing.T) {
-	redisproc.Require(t)
 	const password = "hunter2 and: more/@"
 	var urls []string
 	for range 3 {
-		p, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--requirepass", password, "--appendonly", "yes", "--appendfsync", "always"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { p.Close() })
+		p := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--requirepass", password, "--appendonly", "yes", "--appendfsync", "always"}})
 		urls = append(urls, "redis://default:hunter2%20and%3A%20more%2F%40@"+p.Addr()+"/1")
 	}
 	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-unused", "-prefix", "p:", "-nodes", patientNodes(urls...))

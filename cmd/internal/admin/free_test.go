@@ -153,11 +153,7 @@ func (a *hookReader) Read(p []byte) (int, error) {
 // A renewal restores the key on n1 before the deletion has reached n3.
 func TestFreeDeletesKeyThatIsRestoredMeanwhile(t *testing.T) {
 	clients, urls := redisproc.StartRedis(t)
-	slow, err := redisproc.NewProxy(clients[2].Options().Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer slow.Close()
+	slow := redisproc.ProxyForTest(t, clients[2].Options().Addr)
 	for _, c := range clients {
 		redisproc.SetKey(t, c, "k", mine, time.Hour)
 	}
@@ -197,11 +193,7 @@ func TestFreeWithoutOneNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			clients, urls := redisproc.StartRedis(t)
-			cut, err := redisproc.NewProxy(clients[0].Options().Addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer cut.Close()
+			cut := redisproc.ProxyForTest(t, clients[0].Options().Addr)
 			cut.Cut()
 			lease := addReader(t, urls, "holder")
 			for _, c := range clients {

@@ -221,9 +221,7 @@ func TestInitUnusedContinuesIfScanIsDenied(t *testing.T) {
 
 func TestInitUnusedContinuesIfScanIsSlow(t *testing.T) {
 	d, servers := newDeployment(t, 1, "", redisproc.Options{})
-	proxy, err := redisproc.NewProxy(servers[0].Addr())
-	d.must(proxy, err)
-	t.Cleanup(proxy.Close)
+	proxy := redisproc.ProxyForTest(t, servers[0].Addr())
 	proxy.Intercept(func(r redisproc.Request) redisproc.Verdict {
 		if r.Name() == "scan" {
 			<-t.Context().Done()

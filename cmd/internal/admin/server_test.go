@@ -11,17 +11,8 @@ import (
 )
 
 func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
-	redisproc.Require(t)
-	process, err := redisproc.Start(t.Context(), redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer process.Close()
-	proxy, err := redisproc.NewProxy(process.Addr()) // accepts connections after the crash
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer proxy.Close()
+	process := redisproc.StartForTest(t, redisproc.Options{})
+	proxy := redisproc.ProxyForTest(t, process.Addr()) // accepts connections after the crash
 	newCommand := func() func(do func(*redis.Client) error) error {
 		s, err := parseLocks([]string{"-nodes", proxy.Addr()})
 		if err != nil {

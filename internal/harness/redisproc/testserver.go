@@ -52,6 +52,17 @@ func StartForTest(t T, o Options) *TestServer {
 	return &TestServer{s, t}
 }
 
+// ProxyForTest starts a proxy to addr that is closed when the test ends.
+func ProxyForTest(t T, addr string) *Proxy {
+	t.Helper()
+	p, err := NewProxy(addr)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	t.Cleanup(p.Close)
+	return p
+}
+
 // Do runs a command and returns its reply as text: "" for a null, and "[a b]"
 // for an array. It formats arguments with [fmt.Sprint]. If the command fails, Do
 // marks the test as failed and returns "".

@@ -319,14 +319,7 @@ const hangDeadline = 30 * time.Second
 // "cluster") and returns its address and a connection with full permissions.
 func startReal(t *testing.T, kind string) (addr string, admin *wire) {
 	t.Helper()
-	redisproc.Require(t)
-	ctx, cancel := context.WithTimeout(t.Context(), hangDeadline)
-	defer cancel()
-	server, err := redisproc.Start(ctx, redisproc.Options{Cluster: kind == "cluster"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { server.Close() })
+	server := redisproc.StartForTest(t, redisproc.Options{Cluster: kind == "cluster"})
 	addr = server.Addr()
 	admin = dialReal(t, addr)
 	switch kind {

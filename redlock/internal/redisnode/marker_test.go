@@ -20,13 +20,8 @@ import (
 )
 
 func TestSwapMarker(t *testing.T) {
-	redisproc.Require(t)
 	ctx := t.Context()
-	server, err := redisproc.Start(ctx, redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
+	server := redisproc.StartForTest(t, redisproc.Options{})
 	opts := &redis.Options{Addr: server.Addr(), DialTimeout: time.Minute}
 	conn := batchtest.Connect(t, New(opts), time.Minute).(*redisConn)
 

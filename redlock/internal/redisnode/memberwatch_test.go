@@ -73,11 +73,7 @@ func TestMemberWatchIgnoresServerWithoutSlot(t *testing.T) {
 
 func TestMemberWatchIgnoresEmptyList(t *testing.T) {
 	s, w := startWatchedMaster(t)
-	proxy, err := redisproc.NewProxy(s.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer proxy.Close()
+	proxy := redisproc.ProxyForTest(t, s.Addr())
 	w.server.opts.Addr = proxy.Addr()
 	slot := stored.Slot(stored.Marker)
 	s.Do("config", "set", "cluster-allow-reads-when-down", "yes")
@@ -129,11 +125,7 @@ func TestMemberWatchEndsDuringHang(t *testing.T) {
 			}
 		},
 		"server": func(t *testing.T, w *memberWatch, hang func()) {
-			proxy, err := redisproc.NewProxy(w.lockConn.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(proxy.Close)
+			proxy := redisproc.ProxyForTest(t, w.lockConn.addr)
 			w.server.opts.Addr = proxy.Addr()
 			proxy.Intercept(func(r redisproc.Request) redisproc.Verdict {
 				if r.Mentions("slots") {

@@ -17,12 +17,7 @@ import (
 )
 
 func TestRawSocketIsUsedOnlyForPlainConnections(t *testing.T) {
-	redisproc.Require(t)
-	server, err := redisproc.Start(t.Context(), redisproc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
+	server := redisproc.StartForTest(t, redisproc.Options{})
 	wrap := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		if err != nil {

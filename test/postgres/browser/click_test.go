@@ -21,16 +21,8 @@ import (
 // window is the KeylessWindow and the Wait in the manual.
 const window = 10 * time.Second
 
-func startRedis(t *testing.T) (addr string) {
-	redisproc.Require(t)
-	server, err := redisproc.Start(t.Context(), redisproc.Options{})
-	must(t, err)
-	t.Cleanup(func() { server.Close() })
-	return server.Addr()
-}
-
 func TestDoubleClicksGiveOneOrderAndItsConfirmation(t *testing.T) {
-	browser, redisAddr := startChromium(t), startRedis(t)
+	browser, redisAddr := startChromium(t), redisproc.StartForTest(t, redisproc.Options{}).Addr()
 	for name, newGuard := range map[string]func(*sql.DB) (*idempotency.Guard, error){
 		"transaction": func(db *sql.DB) (*idempotency.Guard, error) {
 			return pgstore.NewTxGuard(t.Context(), db, pgstore.TxConfig{})
@@ -99,7 +91,7 @@ func testDoubleClicks(t *testing.T, browser tabPool, s *site) {
 }
 
 func TestSubmitOnceKeepsOrderOfCanceledClick(t *testing.T) {
-	browser, redisAddr := startChromium(t), startRedis(t)
+	browser, redisAddr := startChromium(t), redisproc.StartForTest(t, redisproc.Options{}).Addr()
 	s := startSite(t, func(*sql.DB) (middleware, error) {
 		locker, err := redlock.Dial([]string{redisAddr}, redlock.Config{BestEffort: true, NodeTimeout: 2 * time.Second})
 		if err != nil {

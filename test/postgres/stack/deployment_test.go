@@ -116,9 +116,7 @@ func (d *deployment) nodesFrom(t *testing.T, zone int) string {
 	for i, node := range d.nodes {
 		addr := node.Options().Addr
 		if i != zone {
-			proxy, err := redisproc.NewProxy(addr)
-			must(t, err)
-			t.Cleanup(proxy.Close)
+			proxy := redisproc.ProxyForTest(t, addr)
 			proxy.Away(2 * time.Millisecond)
 			addr = proxy.Addr()
 		}

@@ -157,9 +157,7 @@ func (s *server) waitMarkerAge(d time.Duration) {
 // newProxy returns a proxy for s that is recording requests.
 func newProxy(t *testing.T, s *server) *redisproc.Proxy {
 	t.Helper()
-	p, err := redisproc.NewProxy(s.Addr())
-	check(t, err)
-	t.Cleanup(p.Close)
+	p := redisproc.ProxyForTest(t, s.Addr())
 	p.Record()
 	return p
 }

@@ -129,11 +129,7 @@ func startDistantNodes(b *testing.B, n int, roundTrip time.Duration) (urls []str
 	for range n {
 		addr := redisproc.StartForTest(b, redisproc.Options{}).Addr()
 		if roundTrip > 0 {
-			proxy, err := redisproc.NewProxy(addr)
-			if err != nil {
-				b.Fatal(err)
-			}
-			b.Cleanup(proxy.Close)
+			proxy := redisproc.ProxyForTest(b, addr)
 			proxy.Away(roundTrip)
 			addr = proxy.Addr()
 		}

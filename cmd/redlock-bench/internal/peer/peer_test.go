@@ -140,12 +140,7 @@ func holders(t *testing.T, urls []string) (on []int) {
 func startNodes(t *testing.T, n int) (urls []string) {
 	t.Helper()
 	for range n {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
-		urls = append(urls, "redis://"+s.Addr())
+		urls = append(urls, "redis://"+redisproc.StartForTest(t, redisproc.Options{}).Addr())
 	}
 	return urls
 }

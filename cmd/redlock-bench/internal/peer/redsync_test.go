@@ -17,11 +17,7 @@ func TestRedsyncFailFastIgnoresHungNode(t *testing.T) {
 	site := Site{TTL: time.Hour}
 	var servers []*redisproc.Server
 	for range 3 {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
+		s := redisproc.StartForTest(t, redisproc.Options{}).Server
 		servers = append(servers, s)
 		site.URLs = append(site.URLs, "redis://"+s.Addr()+"?read_timeout=1h")
 	}

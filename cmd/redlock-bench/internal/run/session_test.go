@@ -167,15 +167,10 @@ func (p *pausingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease,
 // A run on remote servers authenticates, never prints the password, and
 // preserves existing keys.
 func TestRunOnRemoteServersIsClean(t *testing.T) {
-	redisproc.Require(t)
 	const password = "hunter2 and: more/@"
 	var urls []string
 	for range 3 {
-		p, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--requirepass", password}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { p.Close() })
+		p := redisproc.StartForTest(t, redisproc.Options{Args: []string{"--requirepass", password}})
 		u := "redis://default:hunter2%20and%3A%20more%2F%40@" + p.Addr() + "/1"
 		urls = append(urls, u)
 		client, err := cluster.NewClient(u, redisaddr.Certificates{})

@@ -58,11 +58,7 @@ func TestOrderWithoutKeyFollowsRedisDownPolicy(t *testing.T) {
 	for policy, want := range map[string]int{"database": http.StatusCreated, "refuse": http.StatusServiceUnavailable} {
 		t.Run(policy, func(t *testing.T) {
 			t.Parallel()
-			node, err := redisproc.Start(t.Context(), redisproc.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { node.Close() })
+			node := redisproc.StartForTest(t, redisproc.Options{})
 			dsn := server.DSN(newDatabase(t))
 			lengthen := func(p *Parts) { p.Locks.MaxTTL = time.Hour } // the first quarantine outlasts the test
 			i := startWithLocks(t, 1, dsn, node.Addr(), lengthen, "-strict", "-redis-down", policy)[0]
