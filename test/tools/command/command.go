@@ -18,24 +18,21 @@ const (
 	ExitProblems = 3
 )
 
-// build returns the path of the executable. Because test/go.mod lists it as a tool, the go
-// command keeps it in the build cache, where all packages' tests share it.
-var build = sync.OnceValues(func() (string, error) {
-	cmd := exec.Command("go", "tool", "-n", "redlock")
-	cmd.Stderr = os.Stderr
-	path, err := cmd.Output()
-	return strings.TrimSpace(string(path)), err
+// program lies beside the test binary, in a directory that go test removes.
+var program = os.Args[0] + "-redlock"
+
+var build = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "github.com/quorumlock/quorumlock/cmd/redlock").CombinedOutput()
 })
 
 // Check runs redlock, checks its exit status and that its output contains want, and returns
 // the output with white space collapsed.
 func Check(t *testing.T, status int, want string, args ...string) string {
 	t.Helper()
-	path, err := build()
-	if err != nil {
-		t.Fatalf("build redlock: %v", err)
+	if out, err := build(); err != nil {
+		t.Fatalf("build redlock: %v\n%s", err, out)
 	}
-	cmd := exec.CommandContext(t.Context(), path, args...)
+	cmd := exec.CommandContext(t.Context(), program, args...)
 	out, err := cmd.CombinedOutput()
 	text := strings.Join(strings.Fields(string(out)), " ")
 	if cmd.ProcessState.ExitCode() != status || !strings.Contains(text, want) {
