@@ -1,4 +1,5 @@
-# Every target covers all modules of the workspace, through the pattern `work`.
+# The pattern `work` covers all modules of the workspace. Each test target prints its commands, which
+# you can paste. test/tools/with provides their servers, and lists why tests were skipped.
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
@@ -23,19 +24,84 @@ SEEDS = 1000000
 START = 1
 SWARM =
 
-.PHONY: help test test-all stress images bench soak mutants tidy lint imports
+# Most of a first run is spent compiling. These settings omit debug information and inlining, leave
+# other projects' modules unoptimized, and give the compiler more memory. Tests that build a program
+# inherit them, and so share the build cache. The benchmarks and the other stages use the defaults.
+FAST = '-gcflags=all=-N -l -dwarf=false' -gcflags=std=-dwarf=false '-gcflags=work=-l -dwarf=false'
+test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(shell go env GOFLAGS) $(FAST)
+test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
+test test-rest test-stored stress lint commands: export CGO_ENABLED ?= 0
+
+# make lint runs vet. Results are not cached, because they depend on the servers. A bug in
+# another lock library must not fail this project's tests.
+WITH = sh test/tools/with
+FORMAT = $(if $(filter -v,$(ARGS)),standard-verbose,pkgname)
+GOTEST = go run gotest.tools/gotestsum --format=$(FORMAT) --format-hide-empty-pkg --hide-summary=skipped -- \
+	-vet=off -count=1 -timeout=30m -skip='^TestEveryLockLocks$$/^(redsync|redislock|rueidislock)$$'
+
+# Most packages wait for servers, so test at least four at once.
+PARALLEL = -p=$(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n > 4 ? n : 4)))
+
+# The packages of make test. They start in this order, so that no long one runs alone at the end.
+MAIN = ./redlock ./test/cluster ./test/postgres ./cmd/redlock ./test/failover ./cmd/redlock-bench ./idempotency/redisstore \
+	./httpguard ./telemetry ./redlock/jobs ./redlock/audit ./redlocktest ./fence ./fingerprint ./tracelog ./quorum ./clock \
+	./idempotency ./idempotency/memstore ./idempotency/pgstore ./idempotency/storetest
+
+# The packages that have only slow tests. Slow tests elsewhere check testing.Short.
+SLOW = ./examples/databases ./examples/orders/timeouts $(addprefix ./examples/orders/internal/,drill measure page) \
+	./internal/harness/redisproc ./test/postgres/browser ./test/linearizability
+
+# The packages that talk to a server, and the commands that do.
+MATRIX = ./redlock/... ./test/failover ./test/servers/markers ./fence ./httpguard ./idempotency/redisstore ./internal/harness/...
+MATRIX_SHORT = ./cmd/redlock ./cmd/internal/admin ./test/sim
+
+# except lists all packages but the given ones.
+except = $$(go list -find work | grep -vxF "$$(go list -find $(1))")
+
+.PHONY: help test test-rest test-race test-stored test-all test-faults test-matrix test-release stress
+.PHONY: images bench soak mutants tidy lint imports commands
+.NOTPARALLEL:
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /make \1	/p' Makefile
 
-test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
-	@go run ./test/runner -- $(ARGS)
+test: ## Run the quick tests of the public packages and the commands, and kill Redis masters; obtains a server if needed
+	$(WITH) server image -- $(GOTEST) -short $(PARALLEL) $(MAIN) $(ARGS)
 
-test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, drills, the browser, the large models and compatibility
-	@go run ./test/runner -all -- $(ARGS)
+test-rest: ## Run the quick tests of the other packages: internal ones, examples, the simulator and imitated services
+	$(WITH) server -- $(GOTEST) -short $(PARALLEL) $(call except,$(MAIN) $(SLOW)) $(ARGS)
+
+test-race: ## Run the lock's quick tests with the race detector
+	$(WITH) server -- $(GOTEST) -short -race ./redlock/... ./quorum ./clock $(ARGS)
+
+test-stored: ## Check that the stored data of every format still opens
+	$(WITH) server -- $(GOTEST) ./test/released -run Stored $(ARGS)
+
+test-all: test-faults test-matrix test-release ## Run the next three
+
+# With the race detector, test/failover needs two cores to renew its leases in time. The packages of
+# the third command only compute, or scale some tests down under the race detector.
+test-faults: ## Run all tests, including the slow ones, with the race detector and three images; search the large models
+	$(WITH) server images -- $(GOTEST) -race \
+		$(call except,./test/failover ./test/released ./test/linearizability ./redlock/internal/fencemodel) $(ARGS)
+	$(WITH) server -- $(GOTEST) -race ./test/failover $(ARGS)
+	$(WITH) server -- $(GOTEST) ./redlock ./test/sim ./test/linearizability ./fingerprint $(ARGS)
+	$(WITH) -- $(GOTEST) ./redlock/internal/fencemodel -model.deep $(ARGS)
+
+test-matrix: test-on-redis-6.0 test-on-redis-8.0 test-on-valkey ## Run the tests that talk to a server on Redis 6.0, Redis 8.0 and Valkey
+
+test-on-%:
+	$(WITH) $* -- $(GOTEST) $(PARALLEL) $(MATRIX) $(ARGS)
+	$(WITH) $* -- $(GOTEST) -short $(PARALLEL) $(MATRIX_SHORT) $(ARGS)
+
+test-release: ## Test compatibility with earlier releases
+	$(WITH) server -- $(GOTEST) ./test/released $(ARGS)
 
 stress: ## Repeat the quick tests that were added or edited, beside busy loops: make stress BASE=…
-	@go run ./test/runner -stage stress -base='$(or $(BASE),main)' -- $(ARGS)
+	edited=$$(go run ./test/tools/edited '$(or $(BASE),main)') && \
+	if packages=$$(echo "$$edited" | grep '^\.' | grep -vxF $(addprefix -e ,$(SLOW))); then \
+		$(WITH) server image load -- $(GOTEST) -short $(PARALLEL) -count=10 -timeout=80m $$packages "$$(echo "$$edited" | tail -n 1)" $(ARGS); \
+	fi
 
 images: ## Build Redis and Valkey images for the container tests; requires Debian
 	@bash test/cluster/image/build bookworm redis-server quorumlock-test/redis:7.0
@@ -58,8 +124,11 @@ lint: imports ## Run gofmt, vet and staticcheck; check imports, seeding, the doc
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt would change:" $$files; exit 1; fi
 	@sh .ci/seeds
 	go vet work
-	go run $(STATICCHECK) work
+	go run -gcflags=all=-dwarf=false $(STATICCHECK) work
 	go test -count=1 ./.ci
 
 imports: ## Check the import rules
 	@sh .ci/imports
+
+commands: ## Check the commands in the documentation
+	@sh .ci/commands

@@ -20,7 +20,7 @@ import (
 // leftovers of a killed test run for cleanup.
 const Label = "quorumlock.test"
 
-// RunID returns the ID by which test/runner finds the containers and networks of
+// RunID returns the ID by which test/tools/with finds the containers and networks of
 // its own run. It is empty under a plain go test.
 func RunID() string { return os.Getenv("QUORUMLOCK_RUN") }
 

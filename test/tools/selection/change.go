@@ -3,6 +3,7 @@ package selection
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 )
@@ -40,7 +41,7 @@ func ChangeSince(ctx context.Context, base string) (*Change, error) {
 		return nil, err
 	}
 	c.Files, c.added = append(c.Files, splitNames(untracked)...), append(c.added, splitNames(untracked)...)
-	c.packages, err = listPackages(ctx, "work")
+	c.packages, err = listPackages(ctx)
 	return c, err
 }
 
@@ -48,7 +49,7 @@ func splitNames(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == 0 })
 }
 
-// Touches reports whether the named file has changed, or one below the named directory.
-func (c *Change) Touches(name string) bool {
-	return slices.ContainsFunc(c.Files, func(file string) bool { return file == name || isBelow(file, name) })
+// touchesDir reports whether a file below dir has changed.
+func (c *Change) touchesDir(dir string) bool {
+	return slices.ContainsFunc(c.Files, func(file string) bool { return strings.HasPrefix(file, path.Clean(dir)+"/") })
 }

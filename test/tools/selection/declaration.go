@@ -15,7 +15,6 @@ type declaration struct {
 	name     string
 	isTest   bool
 	node     ast.Node
-	file     *ast.File
 	fileName string
 	text     string // the source, without the doc comment
 }
@@ -42,7 +41,7 @@ func parseDeclarations(fileName, source string) (all []declaration, err error) {
 		return nil, err
 	}
 	add := func(name string, isTest bool, n ast.Node) {
-		all = append(all, declaration{name, isTest, n, file, fileName, source[n.Pos()-file.FileStart : n.End()-file.FileStart]})
+		all = append(all, declaration{name, isTest, n, fileName, source[n.Pos()-file.FileStart : n.End()-file.FileStart]})
 	}
 	ast.Inspect(file, func(n ast.Node) (descend bool) {
 		switch n := n.(type) {
@@ -89,7 +88,7 @@ func findTests(packages []pkg, isTarget func(pkg, declaration) bool) (map[string
 			return nil, err
 		}
 		if found := testsReaching(all, func(d declaration) bool { return isTarget(p, d) }); len(found) > 0 {
-			tests[Dir(p.ImportPath)] = found
+			tests[p.dir()] = found
 		}
 	}
 	return tests, nil

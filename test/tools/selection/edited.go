@@ -17,7 +17,7 @@ func (c *Change) EditedTests(ctx context.Context) (map[string][]string, error) {
 	}
 	return findTests(c.packages, func(p pkg, d declaration) bool {
 		return slices.Contains(c.Files, d.fileName) && !slices.Contains(before[path.Dir(d.fileName)], d.text) ||
-			strings.Contains(d.text, "testdata") && c.Touches(Dir(p.ImportPath)+"/testdata")
+			strings.Contains(d.text, "testdata") && c.touchesDir(p.dir()+"/testdata")
 	})
 }
 

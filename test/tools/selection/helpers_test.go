@@ -13,7 +13,7 @@ import (
 // files maps paths to contents. An empty text deletes the file.
 type files map[string]string
 
-// write applies f to the working directory. In the texts, LIB/ stands for the module's path.
+// write applies f to the working directory.
 func (f files) write(t *testing.T) {
 	t.Helper()
 	for name, text := range f {
@@ -21,25 +21,19 @@ func (f files) write(t *testing.T) {
 			must(t, os.Remove(name))
 			continue
 		}
-		text = strings.ReplaceAll(text, "LIB/", modulePrefix)
 		must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(text), 0o644)))
 	}
 }
 
-// enterModule changes to a new module that consists of f.
-func enterModule(t *testing.T, f files) {
-	t.Chdir(t.TempDir())
-	t.Setenv("GOWORK", "off")
-	files{"go.mod": "module " + strings.TrimSuffix(modulePrefix, "/") + "\n"}.write(t)
-	f.write(t)
-}
-
-// enterRepository is like enterModule, and commits the module on the branch main.
+// enterRepository changes to a new module that consists of f, and commits it on the branch main.
 func enterRepository(t *testing.T, f files) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	enterModule(t, f)
+	t.Chdir(t.TempDir())
+	t.Setenv("GOWORK", "off")
+	files{"go.mod": "module " + strings.TrimSuffix(modulePrefix, "/") + "\n"}.write(t)
+	f.write(t)
 	t.Setenv("GIT_DIR", ".git") // a hook of this repository would pass its own
 	t.Setenv("GIT_INDEX_FILE", ".git/index")
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
