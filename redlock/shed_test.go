@@ -92,6 +92,9 @@ func TestSlowNodeMissesAcquiresAfterThirdOfTTL(t *testing.T) {
 
 // The node misses a third of the renewals, but must not miss those of one lease repeatedly.
 func TestSlowNodeKeepsKeysOfRenewedLeases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
 		const n = 6000
 		for i := range n {
@@ -163,6 +166,9 @@ func TestSlowNodeFreesKeyThatWaitersHaveLeft(t *testing.T) {
 
 // A dropped call would cost Release the node's vote, and so hide a lost lease.
 func TestBurstLosesNoCall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, n := range []int{1, 3} {
 		bubble.Test(t, func(t *testing.T) {
 			const callers = 8000

@@ -65,6 +65,9 @@ func TestCommandsExplainTLSMismatch(t *testing.T) {
 }
 
 func TestLoadReadsEnvironmentOnlyIfAsked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bench.Check(t, cli.ExitUsage, cli.NodesEnv+" has no addresses", onNodes(shortRun, "env")...)
 	clients, urls := startWithDocumentedACL(t)
 	sendAll(t, "ACL SETUSER locker ~redlock-bench:* +scan", clients...)

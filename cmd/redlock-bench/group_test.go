@@ -139,6 +139,9 @@ func TestGroupErrorsNameFlags(t *testing.T) {
 }
 
 func TestCommandsDoNotWaitForOwnNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, args := range []string{"-nodes embedded:3", "-nodes spawn:3", "-nodes embedded:3 -strict"} {
 		t.Run(args, func(t *testing.T) {
 			if strings.Contains(args, "spawn") {

@@ -125,6 +125,9 @@ func TestRunListsAllMissingGrants(t *testing.T) {
 		"client name":    {path: "?client_name=bench"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "as documented" {
+				t.Skip("slow")
+			}
 			clients, urls := startWithDocumentedACL(t)
 			sendAll(t, "ACL SETUSER locker "+test.revoked, clients...)
 			for i := range urls {
@@ -189,6 +192,9 @@ func TestClusterMemberGetsURLToUse(t *testing.T) {
 }
 
 func TestRunStopsOnlyForFaultOfMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for fault, want := range map[string]string{
 		"REPLICAOF " + strings.Replace(deadNode(t), ":", " ", 1): "is a replica: replace it",

@@ -181,6 +181,9 @@ func TestCommandsRejectBadTLSFlags(t *testing.T) {
 }
 
 func TestTLSFlagsLeavePlaintextNodesAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	n := clitest.StartTLS(t, "server")
 	_, urls := redisproc.StartRedis(t)

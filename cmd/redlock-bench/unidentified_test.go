@@ -10,6 +10,9 @@ import (
 )
 
 func TestCommandsAllowUnidentifiedNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	clients, urls := redisproc.StartRedis(t)
 	if err := clients[0].Do(t.Context(), "acl", "setuser", "default", "-info").Err(); err != nil {

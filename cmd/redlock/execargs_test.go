@@ -39,6 +39,9 @@ func TestExecPrintsHelpWithoutCommand(t *testing.T) {
 
 // exec looks for the command before it connects, so ./missing keeps it from dialing these addresses.
 func TestExecRefusesNodeAsKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	h := newHost(t)
 	for _, args := range []string{
 		"-nodes 10.0.0.1:6379 10.0.0.2:6379",
@@ -78,6 +81,9 @@ func TestExecRefusesNodeAsKey(t *testing.T) {
 }
 
 func TestExecKeepsKeysNextToNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	h := newHost(t)
 	const show = " -- printenv REDLOCK_KEY"
 	for _, key := range []string{"stock:42", "redis:backup", "12:30", "example.com:443", "https://example.com/feed"} {
@@ -90,6 +96,9 @@ func TestExecKeepsKeysNextToNodes(t *testing.T) {
 }
 
 func TestExecRefusesDamagedKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	h := newHost(t)
 	h.write("env", "JOB=backup\r\n")
 	h.check(". ./env; redlock exec $JOB -- true", cli.ExitUsage, `key "backup\r" contains a carriage return`)

@@ -219,6 +219,9 @@ func execOn(ctx context.Context, t *testing.T, nodes []redlock.Node, flags strin
 }
 
 func TestExecWaitsOnlyIfMajorityVotesSoon(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const atOnce = 0
 	for _, test := range []struct {
 		nodes, flags string

@@ -25,6 +25,9 @@ func TestExecReadsPrefixFromEnvironment(t *testing.T) {
 }
 
 func TestExecRefusesDamagedPrefix(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	h := newHost(t)
 	const advice = "; correcting the prefix renames the keys, so stop all clients first; to keep it, write -prefix=TEXT"
 	for prefix, fault := range map[string]string{

@@ -37,6 +37,9 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 		"cluster with ReadOnly": {cluster: true, readOnly: true, extra: documented("On a Cluster, add `(.*?)`")},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "server" {
+				t.Skip("slow")
+			}
 			var servers []*redis.Client
 			if test.cluster {
 				_, servers = cluster(t, 2)

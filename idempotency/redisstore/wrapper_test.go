@@ -30,6 +30,9 @@ func multiDB(t *testing.T, member redis.MultiDBClientConfig) redis.UniversalClie
 }
 
 func TestWrappedClientShowsAllMastersOrFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	clusterClient, masters := spreadCluster(t)
 	ringClient, shards := ring(t)
 	single := dial(t, serve(t).Addr())

@@ -34,6 +34,7 @@ func (c shardedCluster) check(t *testing.T, args string, status int, want ...str
 const shardDoctor = "doctor -fenced -fair -node-timeout 2s -prefix lock:"
 
 func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
+	skipIfShort(t)
 	want := []string{"fine, 3 of 3", "cluster-require-full-coverage no", "application's keys"}
 	for i, shard := range stored.Shards {
 		want = append(want, fmt.Sprintf("slot %d master %s", shard.Slot, c.Addrs()[i]))

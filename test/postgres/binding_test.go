@@ -246,6 +246,9 @@ func TestFrozenStoreWithLibPQBlocksNoRetry(t *testing.T) {
 // Drivers report a dead connection in several ways. Even after a terminated session, that depends on
 // whether the server's process has exited yet.
 func TestStoreSkipsDeadConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const idle = 5
 	for driver, setting := range lateBinders {
 		for _, death := range []string{"terminated", "closed", "reset"} {

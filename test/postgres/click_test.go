@@ -113,6 +113,9 @@ func TestTxGuardDeletesWindowedRecordOnlyAfterExpiryGrace(t *testing.T) {
 }
 
 func TestSlowAfterCommitOnlyExtendsItsOwnRecord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	forEachShop(t, directDrivers, func(t *testing.T, s *shop) {
 		cfg := httpguard.IdempotentConfig{KeylessWindow: 2 * time.Second}
 		h := protect(t, s.guard(t, 1, pgstore.TxConfig{}), cfg, func(w http.ResponseWriter, r *http.Request) {

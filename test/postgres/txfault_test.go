@@ -63,16 +63,11 @@ func (s *shop) wantOneOrder(t *testing.T, key string, status int, body string, r
 	}
 }
 
-// faultDrivers returns the drivers for a test that connects once for each fault.
-func faultDrivers() []txDriver {
-	if testing.Short() {
-		return directDrivers[:1]
-	}
-	return allDrivers
-}
-
 func TestTxGuardSurvivesConnectionLossAtEveryMessage(t *testing.T) {
-	forEachShop(t, faultDrivers(), func(t *testing.T, s *shop) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
 		survivor := protect(t, s.guard(t, 1, pgstore.TxConfig{}), httpguard.IdempotentConfig{}, s.createOrder)
 		p := newProxy(t, s.dsn)
 		s.dsn = p.dsn
@@ -98,7 +93,7 @@ func TestTxGuardSurvivesConnectionLossAtEveryMessage(t *testing.T) {
 }
 
 func TestTxGuardSurvivesKillAtEveryStep(t *testing.T) {
-	forEachShop(t, faultDrivers(), func(t *testing.T, s *shop) {
+	forEachShop(t, allDrivers, func(t *testing.T, s *shop) {
 		survivor := s.startInstance(t, transactional, s.dsn)
 		p := newProxy(t, s.dsn)
 		try := func(key string, f fault, arm func(func())) (committed bool) {

@@ -31,6 +31,15 @@ var (
 	}, directDrivers...)
 )
 
+// chooseDrivers returns drivers or, with -short, one of them. The test's name selects it, so that
+// the quick tests together still use them all.
+func chooseDrivers(t *testing.T, drivers []txDriver) []txDriver {
+	if testing.Short() {
+		return drivers[len(t.Name())%len(drivers):][:1]
+	}
+	return drivers
+}
+
 // A txPool is a pool of either kind.
 type txPool struct {
 	db     *sql.DB
@@ -110,7 +119,7 @@ func newShop(t testing.TB, d txDriver) *shop {
 }
 
 func forEachShop(t *testing.T, drivers []txDriver, test func(*testing.T, *shop)) {
-	for _, d := range drivers {
+	for _, d := range chooseDrivers(t, drivers) {
 		name := d.name
 		if d.bouncer != "" {
 			name += " behind PgBouncer"

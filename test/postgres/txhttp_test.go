@@ -190,6 +190,9 @@ func TestTxGuardAppliesSmallerMaxResponseIncludingHeaders(t *testing.T) {
 }
 
 func TestTxGuardLimitsOnlyStoredResponses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const size = 3 << 20
 	s := newShop(t, directDrivers[0])
 	g := s.guard(t, 1, pgstore.TxConfig{})

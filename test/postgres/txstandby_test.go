@@ -55,7 +55,7 @@ func (p *primary) newShop(t *testing.T, d txDriver) *shop {
 }
 
 func (p *primary) forEachShop(t *testing.T, test func(*testing.T, *shop)) {
-	for _, d := range directDrivers {
+	for _, d := range chooseDrivers(t, directDrivers) {
 		t.Run(d.name, func(t *testing.T) { test(t, p.newShop(t, d)) })
 	}
 }

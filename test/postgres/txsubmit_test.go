@@ -13,6 +13,9 @@ import (
 )
 
 func TestSubmitOnceWorksInsideAndOutsideTxGuard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, place := range []string{"inside", "outside"} {
 		t.Run(place, func(t *testing.T) {
 			s := newShop(t, directDrivers[0])
