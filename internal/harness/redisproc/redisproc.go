@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -128,6 +129,9 @@ func startServer(ctx context.Context, o Options, m memberOptions) (*Server, erro
 	if o.Cluster {
 		s.args = append([]string{"--cluster-enabled", "yes"}, o.Args...)
 		maxPort -= busPortOffset
+	}
+	if slices.Contains(s.args, "--cluster-enabled") {
+		s.args = append(busArguments(binary), s.args...)
 	}
 	if o.UnixSocket {
 		s.socket = filepath.Join(dir, "redis.sock")

@@ -52,6 +52,16 @@ func TestStartReportsOutputOnEarlyExit(t *testing.T) {
 	leftNothingIn(t, dir)
 }
 
+func TestOnlyNewRedisIsToldToAllowPlainClusterBus(t *testing.T) {
+	for version, want := range map[string]bool{"Redis server v=8.12.0": true, "Redis server v=8.2.1": false, "Valkey server v=9.1.0": false} {
+		script(t, fmt.Sprintf(`echo %q "$@"`, version))
+		_, err := Start(timeoutContext(t), Options{Cluster: true})
+		if strings.Contains(fmt.Sprint(err), "--cluster-bus-port-protected-mode no") != want {
+			t.Errorf("want the option: %t, got %v", want, err)
+		}
+	}
+}
+
 func TestStartHonorsContext(t *testing.T) {
 	script(t, "exec sleep 600")
 	ctx, cancel := context.WithCancel(t.Context())

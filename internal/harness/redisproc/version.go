@@ -62,6 +62,16 @@ func RequireStrict(tb proc.TB) {
 	}
 }
 
+// busArguments returns the arguments that allow a cluster bus without TLS. Redis needs them
+// since 8.12, whose release candidates have the version 8.11, and older servers reject them.
+func busArguments(binary string) []string {
+	version, _ := readVersion(binary) // if the executable is broken, its start will say why
+	if slices.Compare(version, []int{8, 11}) < 0 {
+		return nil
+	}
+	return []string{"--cluster-bus-port-protected-mode", "no"}
+}
+
 // ClusterModeOptions returns options for a server in cluster mode. From Redis 7, the
 // setting cluster-port names the port of its bus.
 func ClusterModeOptions(tb proc.TB) Options {
