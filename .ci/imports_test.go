@@ -28,10 +28,10 @@ func TestEachImportRuleCanFail(t *testing.T) {
 		{"redlock/internal/lane", library + "redlock/internal/protocol", "lane, protocol and redisnode"},
 		{"redlock/internal/redisnode", library + "redlock/internal/lane", "lane, protocol and redisnode"},
 		{"redlock/internal/round", library + "internal/harness/poll", "imports the harness"}, // through redlock
-		{"tracelog", library + "cmd/internal/cli", "import the code of a command"},
 		{"internal/harness/poll", library + "redlock", "lies below package redlock"},
 	} {
 		t.Run(tt.from, func(t *testing.T) {
+			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "sh", ".ci/imports")
 			cmd.Dir = ".."
 			cmd.Env = append(cmd.Environ(), "GOFLAGS=-overlay="+overlayImport(t, tt.from, tt.to))

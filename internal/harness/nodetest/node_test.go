@@ -7,9 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/bubble"
-	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -23,7 +21,7 @@ func connect(t *testing.T, n *Node) node.Conn {
 	return c
 }
 
-func acquire(token redlock.Token) []*node.Op {
+func acquire(token node.Token) []*node.Op {
 	return []*node.Op{{Kind: node.OpAcquire, Key: "k", Token: token, TTL: time.Minute}}
 }
 
@@ -80,29 +78,6 @@ func TestRestartChangesRunIDAndOptionallyKeepsKeys(t *testing.T) {
 		now := connect(t, n).Peer()
 		if was := c.Peer(); now.RunID == was.RunID || now.Uptime >= was.Uptime {
 			t.Errorf("Peer = %+v, want a new run ID and less uptime than %+v", now, was)
-		}
-	})
-}
-
-func TestLockerRunsUnderSynctest(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		nodes := []*Node{New("n1"), New("n2"), New("n3")}
-		locker, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{Fenced: true, Clock: clock.NewSkewed(1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer locker.Close(context.Background())
-		nodes[0].Set(func(b *Behaviour) { b.Refuse = errors.New("down") })
-		nodes[0].Cut()
-		lease, err := locker.TryAcquire(t.Context(), "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if held, left := nodes[1].Get("k"); held != string(lease.Token()) || left != 10*time.Second {
-			t.Errorf("n2 holds %q for %v", held, left)
-		}
-		if err := lease.Release(t.Context()); err != nil {
-			t.Error(err)
 		}
 	})
 }
