@@ -26,7 +26,7 @@ SWARM =
 
 # Most of a first run is spent compiling. These settings omit debug information and inlining, leave
 # other projects' modules unoptimized, and give the compiler more memory. Tests that build a program
-# inherit them, and so share the build cache. The benchmarks and the other stages use the defaults.
+# inherit them, and so share the build cache. The other targets use the defaults.
 FAST = '-gcflags=all=-N -l -dwarf=false' -gcflags=std=-dwarf=false '-gcflags=work=-l -dwarf=false'
 test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(shell go env GOFLAGS) $(FAST)
 test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
@@ -42,9 +42,10 @@ GOTEST = go run gotest.tools/gotestsum --format=$(FORMAT) --format-hide-empty-pk
 # Most packages wait for servers, so test at least four at once.
 PARALLEL = -p=$(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n > 4 ? n : 4)))
 
-# The packages of make test. They start in this order, so that no long one runs alone at the end.
+# The packages of make test: the library's public ones, the commands, and the tests on real deployments.
+# They start in this order, so that no long one runs alone at the end.
 MAIN = ./redlock ./test/cluster ./test/postgres ./cmd/redlock ./test/failover ./cmd/redlock-bench ./idempotency/redisstore \
-	./httpguard ./telemetry ./redlock/jobs ./redlock/audit ./redlocktest ./fence ./fingerprint ./tracelog ./quorum ./clock \
+	./httpguard ./redlock/jobs ./redlock/audit ./redlocktest ./fence ./fingerprint ./tracelog ./quorum ./clock \
 	./idempotency ./idempotency/memstore ./idempotency/pgstore ./idempotency/storetest
 
 # The packages that have only slow tests. Slow tests elsewhere check testing.Short.
@@ -65,14 +66,15 @@ except = $$(go list -find work | grep -vxF "$$(go list -find $(1))")
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /make \1	/p' Makefile
 
-test: ## Run the quick tests of the public packages and the commands, and kill Redis masters; obtains a server if needed
+test: ## Run the quick tests of the library and the commands, and kill Redis masters; obtains a server if needed
 	$(WITH) server image -- $(GOTEST) -short $(PARALLEL) $(MAIN) $(ARGS)
 
-test-rest: ## Run the quick tests of the other packages: internal ones, examples, the simulator and imitated services
+test-rest: ## Run the quick tests of the other packages: internal ones, telemetry, examples, the simulator and imitated services
 	$(WITH) server -- $(GOTEST) -short $(PARALLEL) $(call except,$(MAIN) $(SLOW)) $(ARGS)
 
+# Without inlining, the race detector would be much slower.
 test-race: ## Run the lock's quick tests with the race detector
-	$(WITH) server -- $(GOTEST) -short -race ./redlock/... ./quorum ./clock $(ARGS)
+	$(WITH) server -- $(GOTEST) -short -race -gcflags=work=-dwarf=false ./redlock/... ./quorum ./clock $(ARGS)
 
 test-stored: ## Check that the stored data of every format still opens
 	$(WITH) server -- $(GOTEST) ./test/released -run Stored $(ARGS)

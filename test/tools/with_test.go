@@ -33,7 +33,7 @@ func fakeMachine(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	for name := range strings.FieldsSeq("awk cat chmod mkdir mktemp rm sed sort tee tr uniq") {
+	for name := range strings.FieldsSeq("awk cat chmod grep mkdir mktemp rm sed sort tee tr uniq") {
 		path, _ := exec.LookPath(name)
 		if err := os.Symlink(path, filepath.Join(bin, name)); err != nil {
 			t.Fatal(err)
