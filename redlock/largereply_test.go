@@ -1,20 +1,17 @@
 package redlock_test
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
-	"net"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/harness/testcert"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -41,9 +38,9 @@ func TestOversizedHelloFailsConnection(t *testing.T) {
 	for _, test := range oversizedReplies {
 		t.Run(test.name, func(t *testing.T) {
 			replies := map[string]string{"hello": test.reply}
-			plain := &redis.Options{Addr: serveReplies(t, nil, replies), DialTimeout: replyPatience, ReadTimeout: replyPatience}
+			plain := &redis.Options{Addr: respfake.ServeReplies(t, nil, replies), DialTimeout: replyPatience, ReadTimeout: replyPatience}
 			secure := &redis.Options{
-				Addr:        serveReplies(t, &tls.Config{Certificates: []tls.Certificate{cert.TLS()}}, replies),
+				Addr:        respfake.ServeReplies(t, &tls.Config{Certificates: []tls.Certificate{cert.TLS()}}, replies),
 				TLSConfig:   &tls.Config{RootCAs: cert.Pool()},
 				DialTimeout: replyPatience,
 				ReadTimeout: replyPatience,
@@ -57,12 +54,12 @@ func TestOversizedHelloFailsConnection(t *testing.T) {
 
 func TestOversizedLookupReplyFailsConnection(t *testing.T) {
 	const huge = "*3000000\r\n"
-	member := serveReplies(t, nil, map[string]string{"cluster slots": huge})
+	member := respfake.ServeReplies(t, nil, map[string]string{"cluster slots": huge})
 	for name, url := range map[string]string{
-		"sentinel's HELLO": "redis+sentinel://" + serveReplies(t, nil, map[string]string{"hello": huge}) + "?master_name=m&",
-		"sentinel's reply": "redis+sentinel://" + serveReplies(t, nil, map[string]string{"sentinel": huge}) + "?master_name=m&",
+		"sentinel's HELLO": "redis+sentinel://" + respfake.ServeReplies(t, nil, map[string]string{"hello": huge}) + "?master_name=m&",
+		"sentinel's reply": "redis+sentinel://" + respfake.ServeReplies(t, nil, map[string]string{"sentinel": huge}) + "?master_name=m&",
 		"seed's slots":     "redis+cluster://" + member + "?",
-		"master's slots":   "redis+cluster://" + serveReplies(t, nil, map[string]string{"pttl": "-MOVED 1 " + member + "\r\n"}) + "?",
+		"master's slots":   "redis+cluster://" + respfake.ServeReplies(t, nil, map[string]string{"pttl": "-MOVED 1 " + member + "\r\n"}) + "?",
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodes, err := redlock.ParseNodes(fmt.Sprint(url, "dial_timeout=", replyPatience))
@@ -81,7 +78,7 @@ func TestFragmentedSlotMapIsAccepted(t *testing.T) {
 	for slot := range 16384 {
 		fmt.Fprintf(&slots, "*4\r\n:%d\r\n:%d\r\n%s%s", slot, slot, member, member)
 	}
-	addr := serveReplies(t, nil, map[string]string{"cluster slots": slots.String()})
+	addr := respfake.ServeReplies(t, nil, map[string]string{"cluster slots": slots.String()})
 	var ranges []redis.ClusterSlot
 	err := connectOnce(t, redlock.Redis(&redis.Options{
 		Addr: addr, DialTimeout: replyPatience,
@@ -99,7 +96,7 @@ func TestFragmentedSlotMapIsAccepted(t *testing.T) {
 // The limits must apply to each command, or a connection would fail once it had lived long enough.
 func TestReplyLimitsDoNotAccumulate(t *testing.T) {
 	// go-redis stops at the error, so it neither allocates nor waits for the declared elements.
-	addr := serveReplies(t, nil, map[string]string{"cluster slots": "*1\r\n*1500000\r\n-ERR enough\r\n"})
+	addr := respfake.ServeReplies(t, nil, map[string]string{"cluster slots": "*1\r\n*1500000\r\n-ERR enough\r\n"})
 	askTwice := func(ctx context.Context, c *redis.Conn) error {
 		for range 2 {
 			//lint:ignore SA1019 Lookups use this command.
@@ -139,58 +136,5 @@ func checkRejected(t *testing.T, cause string, call func() error) {
 	}
 	if size := after.TotalAlloc - before.TotalAlloc; size > 16<<20 {
 		t.Errorf("allocated %d MiB", size>>20)
-	}
-}
-
-// serveReplies starts a server, with TLS unless config is nil, and returns its address. It sends the
-// reply whose key starts the command, and rejects other commands.
-func serveReplies(t *testing.T, config *tls.Config, replies map[string]string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if config != nil {
-		l = tls.NewListener(l, config)
-	}
-	var running sync.WaitGroup
-	t.Cleanup(func() {
-		l.Close()
-		running.Wait()
-	})
-	running.Go(func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			context.AfterFunc(t.Context(), func() { conn.Close() })
-			running.Go(func() { answerCommands(conn, replies) })
-		}
-	})
-	return l.Addr().String()
-}
-
-// answerCommands serves one connection for serveReplies. No argument may contain a line break.
-func answerCommands(conn net.Conn, replies map[string]string) {
-	lines := bufio.NewScanner(conn)
-	for lines.Scan() {
-		var words int
-		fmt.Sscanf(lines.Text(), "*%d", &words)
-		command := ""
-		for range words {
-			lines.Scan() // the length
-			lines.Scan()
-			command += lines.Text() + " "
-		}
-		reply := "-ERR unknown command\r\n"
-		for prefix, r := range replies {
-			if strings.HasPrefix(command, prefix) {
-				reply = r
-			}
-		}
-		if strings.HasPrefix(command, "pttl") && replies["pttl"] == "" {
-			reply = ":-2\r\n"
-		}
-		io.WriteString(conn, reply)
 	}
 }
