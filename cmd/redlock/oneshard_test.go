@@ -75,9 +75,6 @@ func (h *host) clientsExclude(addr, prefix string) bool {
 }
 
 func TestBestEffortWarnsOfOneShardUntilPrefixHasHashTag(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	h := newHost(t)
 	addr := h.startCluster(redisproc.ClusterOptions{Shards: 1, Replicas: -1})
 	plain := "-best-effort -nodes '" + nodeURL(addr) + "'"
@@ -100,9 +97,6 @@ func TestBestEffortWarnsOfOneShardUntilPrefixHasHashTag(t *testing.T) {
 }
 
 func TestCommandsRefuseSecondKindOfClientOnOneShard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	redisproc.RequireStrict(t)
 	h := newHost(t)
 	addr := h.startCluster(redisproc.ClusterOptions{Shards: 1, Replicas: -1})
@@ -210,9 +204,6 @@ func startStartingMaster(t *testing.T, own string, others ...string) *redisproc.
 }
 
 func TestOneShardWarningWhileMasterStarts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	for name, test := range map[string]struct {
 		own       string
 		others    []string

@@ -15,9 +15,6 @@ import (
 )
 
 func TestExecReportsSkipOnlyIfKeyNeverExpires(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	const (
 		tick   = "-at-least 5m -E 0"
 		value  = "set KEY data"

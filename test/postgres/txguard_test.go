@@ -89,9 +89,6 @@ func TestTxGuardAnswersDuplicatesWithoutBlocking(t *testing.T) {
 
 // Time-ordered keys share an index page, so a read of the index would conflict with other claims.
 func TestTxGuardAbortsNoOtherKeyUnderSerializable(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	drivers, keys := allDrivers, int64(1000)
 	if testing.Short() {
 		drivers, keys = directDrivers[:1], 300
