@@ -26,16 +26,18 @@ SWARM =
 
 # Most of a first run is spent compiling. These settings omit debug information and inlining, leave
 # other projects' modules unoptimized, and give the compiler more memory. Tests that build a program
-# inherit them, and so share the build cache. The other targets use the defaults.
+# inherit them, and so share the build cache. A pasted command works without them, but
+# compiles again.
 FAST = '-gcflags=all=-N -l -dwarf=false' -gcflags=std=-dwarf=false '-gcflags=work=-l -dwarf=false'
 test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(shell go env GOFLAGS) $(FAST)
 test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
-test test-rest test-stored stress lint commands: export CGO_ENABLED ?= 0
+test test-rest test-stored stress lint commands: export CGO_ENABLED ?= $(if $(filter -race,$(ARGS)),1,0)
 
-# make lint runs vet. Results are not cached, because they depend on the servers. A bug in
-# another lock library must not fail this project's tests.
 WITH = sh test/tools/with
 FORMAT = $(if $(filter -v,$(ARGS)),standard-verbose,pkgname)
+
+# -vet=off leaves vet to make lint. -count=1 disables the cache, because results depend on the
+# servers. -skip keeps a bug in another lock library from failing this project's tests.
 GOTEST = go run gotest.tools/gotestsum --format=$(FORMAT) --format-hide-empty-pkg --hide-summary=skipped -- \
 	-vet=off -count=1 -timeout=30m -skip='^TestEveryLockLocks$$/^(redsync|redislock|rueidislock)$$'
 
@@ -56,8 +58,8 @@ SLOW = ./examples/databases ./examples/orders/timeouts $(addprefix ./examples/or
 MATRIX = ./redlock/... ./test/failover ./test/servers/markers ./fence ./httpguard ./idempotency/redisstore ./internal/harness/...
 MATRIX_SHORT = ./cmd/redlock ./cmd/internal/admin ./test/sim
 
-# except lists all packages but the given ones.
-except = $$(go list -find work | grep -vxF "$$(go list -find $(1))")
+# except lists all packages but the given ones. -e keeps a broken one, so that go test reports it.
+except = $$(go list -e -find work | grep -vxF "$$(go list -e -find $(1))")
 
 .PHONY: help test test-rest test-race test-stored test-all test-faults test-matrix test-release stress
 .PHONY: images bench soak mutants tidy lint imports commands
@@ -79,7 +81,7 @@ test-race: ## Run the lock's quick tests with the race detector
 test-stored: ## Check that the stored data of every format still opens
 	$(WITH) server -- $(GOTEST) ./test/released -run Stored $(ARGS)
 
-test-all: test-faults test-matrix test-release ## Run the next three
+test-all: test-faults test-matrix test-release ## Run test-faults, test-matrix and test-release
 
 # With the race detector, test/failover needs two cores to renew its leases in time. The packages of
 # the third command only compute, or scale some tests down under the race detector.
@@ -99,11 +101,13 @@ test-on-%:
 test-release: ## Test compatibility with earlier releases
 	$(WITH) server -- $(GOTEST) ./test/released $(ARGS)
 
+# go list -export compiles before the machine is busy.
 stress: ## Repeat the quick tests that were added or edited, beside busy loops: make stress BASE=…
 	edited=$$(go run ./test/tools/edited '$(or $(BASE),main)') && \
 	if packages=$$(echo "$$edited" | grep '^\.' | grep -vxF $(addprefix -e ,$(SLOW))); then \
+		go list -test -export $$packages >/dev/null; \
 		$(WITH) server image load -- $(GOTEST) -short $(PARALLEL) -count=10 -timeout=80m $$packages "$$(echo "$$edited" | tail -n 1)" $(ARGS); \
-	fi
+	else echo "no quick test was added or edited"; fi
 
 images: ## Build Redis and Valkey images for the container tests; requires Debian
 	@bash test/cluster/image/build bookworm redis-server quorumlock-test/redis:7.0

@@ -60,6 +60,7 @@ func TestWithObtainsOrNamesPrerequisites(t *testing.T) {
 		{"c", "CI=true QUORUMLOCK_IMAGES=mine", "images -- tests", true, "[mine]"},
 		{"c", "", "valkey -- false", true, "missing valkey"},
 		{"c", "CI=true", "valkey -- tests", false, "missing valkey"},
+		{"c", "CI=true", "-- true", false, "missing tests: none ran"},
 		{"c", "", "-- tests -race -v", true, "install a C compiler\ntests got [-v]"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "sh", strings.Fields("with "+test.args)...)
