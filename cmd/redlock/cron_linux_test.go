@@ -14,9 +14,6 @@ import (
 )
 
 func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	version, _ := exec.Command("timeout", "--version").Output()
 	before91 := regexp.MustCompile(`coreutils\) (8\.|9\.0\b)`)
 	if !strings.Contains(string(version), "GNU") {
