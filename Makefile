@@ -26,8 +26,7 @@ SWARM =
 
 # Most of a first run is spent compiling. These settings omit debug information and inlining, leave
 # other projects' modules unoptimized, and give the compiler more memory. Tests that build a program
-# inherit them, and so share the build cache. A pasted command works without them, but
-# compiles again.
+# inherit them, and so share the build cache. A pasted command works without them, but compiles again.
 FAST = '-gcflags=all=-N -l -dwarf=false' -gcflags=std=-dwarf=false '-gcflags=work=-l -dwarf=false'
 test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(shell go env GOFLAGS) $(FAST)
 test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
@@ -44,7 +43,7 @@ GOTEST = go run gotest.tools/gotestsum --format=$(FORMAT) --format-hide-empty-pk
 # Most packages wait for servers, so test at least four at once.
 PARALLEL = -p=$(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n > 4 ? n : 4)))
 
-# The packages of make test: the library's public ones, the commands, and the tests on real deployments.
+# The packages of make test: the lock, the guards, the commands, and the tests on real deployments.
 # They start in this order, so that no long one runs alone at the end.
 MAIN = ./redlock ./test/cluster ./test/postgres ./cmd/redlock ./test/failover ./cmd/redlock-bench ./idempotency/redisstore \
 	./httpguard ./redlock/jobs ./redlock/audit ./redlocktest ./fence ./fingerprint ./tracelog ./quorum ./clock \
@@ -54,7 +53,7 @@ MAIN = ./redlock ./test/cluster ./test/postgres ./cmd/redlock ./test/failover ./
 SLOW = ./examples/databases ./examples/orders/timeouts $(addprefix ./examples/orders/internal/,drill measure page) \
 	./internal/harness/redisproc ./test/postgres/browser ./test/linearizability
 
-# The packages that talk to a server, and the commands that do.
+# The packages that talk to a server. Of the second list, the matrix runs only the quick tests.
 MATRIX = ./redlock/... ./test/failover ./test/servers/markers ./fence ./httpguard ./idempotency/redisstore ./internal/harness/...
 MATRIX_SHORT = ./cmd/redlock ./cmd/internal/admin ./test/sim
 
