@@ -22,6 +22,9 @@ const nearTrip = 250 * time.Microsecond
 
 // medians runs f in several bubbles, each with other random numbers, and returns the median of each figure.
 func medians(t *testing.T, f func(*memDeployment) []float64) (figures []float64) {
+	if raceEnabled() {
+		t.Skip("the race detector shuffles goroutines, which changes the figures")
+	}
 	runs := make([][]float64, 5)
 	if testing.Short() {
 		runs = runs[:1]
