@@ -1,8 +1,0 @@
-//go:build !linux
-
-package peer
-
-import "testing"
-
-// sharpenTimers has an effect only on Linux.
-func sharpenTimers(*testing.B) {}
