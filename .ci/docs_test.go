@@ -51,18 +51,17 @@ func findFunc(text, name string) string {
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
 	var page string
-	for _, name := range []string{"README.md", "docs/fencing.md", "docs/http.md", "docs/jobs.md", "docs/stores.md", "examples/routers/README.md", "docs/recipes.md", "docs/testing.md"} {
+	for _, name := range []string{"docs/locks.md", "docs/http.md", "docs/jobs.md", "docs/stores.md", "examples/routers/README.md", "redlock/recipes_example_test.go"} {
 		page += read(t, name)
 	}
 	for name, file := range map[string]string{
-		"schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
+		"backUpNightly": "redlock/jobs/period_test.go", "payInterest": "test/postgres/jobs_test.go",
 		"sellHandler": "test/postgres/txrecipes_test.go", "doWhileMoving": "test/failover/migration_test.go",
 		"routes": "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
-		"chargeKey": "test/postgres/txrecipes_test.go", "enqueueReceipt": "test/postgres/txrecipes_test.go",
-		"ordersHandler": "test/postgres/readme_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
+		"chargeNext": "test/postgres/txrecipes_test.go", "enqueueCharge": "test/postgres/txrecipes_test.go",
+		"TestWorkStopsWhenLockIsLost": "redlocktest/redlocktest_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
-		"mount": "test/postgres/txrecipes_test.go", "newLocker": "test/interop/miniredis_test.go",
-		"newRedisGuard": "idempotency/redisstore/example_test.go",
+		"mount": "test/postgres/txrecipes_test.go",
 	} {
 		recipe := findFunc(page, name)
 		if recipe == "" || !strings.Contains(read(t, file), recipe) {
@@ -76,6 +75,7 @@ func TestReferenceShowsTestedRecipes(t *testing.T) {
 	for _, c := range []struct{ name, tested, shown string }{
 		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/doc.go"},
 		{"ordersHandler", "test/postgres/readme_test.go", "httpguard/orders_example_test.go"},
+		{"ordersHandler", "test/postgres/readme_test.go", "examples/databases/handler.go"},
 		{"sellHandler", "test/postgres/txrecipes_test.go", "idempotency/pgstore/pgstore.go"},
 	} {
 		recipe := findFunc(read(t, c.tested), c.name)
@@ -105,13 +105,8 @@ func TestManualUsesOnePrefixAndMode(t *testing.T) {
 	}
 }
 
-func TestPagesShowTestedCode(t *testing.T) {
-	checkSameCode(t, "docs/recipes.md", "redlock/recipes_example_test.go")
-	checkSameCode(t, "docs/redsync.md", "test/interop/migration_recipes_test.go")
-}
-
-// checkSameCode checks that file consists of the Go code in page.
-func checkSameCode(t *testing.T, page, file string) {
+func TestMigrationPageShowsTestedCode(t *testing.T) {
+	const page, file = "docs/redsync.md", "test/interop/migration_recipes_test.go"
 	_, tested, _ := strings.Cut(read(t, file), "\n)\n") // after the imports
 	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(read(t, page), -1) {
 		if !strings.Contains(tested, block[1]) {
@@ -129,15 +124,30 @@ func TestDatabasesPageShowsTestedCode(t *testing.T) {
 	for _, file := range []string{"gorm.go", "sqlc.go", "sqlx.go", "repository.go", "handler.go", "handler_test.go"} {
 		tested += read(t, "examples/databases/"+file)
 	}
-	for page, start := range map[string]string{"examples/databases/README.md": `(func|type) `, "README.md": `func ordersHandler\(`} {
-		shown := regexp.MustCompile(`(?ms)^`+start+`.*?^}$`).FindAllString(read(t, page), -1)
-		if len(shown) == 0 {
-			t.Errorf("%s has no code that starts with %s", page, start)
+	shown := regexp.MustCompile(`(?ms)^(func|type) .*?^}$`).FindAllString(read(t, "examples/databases/README.md"), -1)
+	if len(shown) == 0 {
+		t.Error("the page has no code")
+	}
+	for _, code := range shown {
+		if !strings.Contains(tested, code) {
+			t.Errorf("this code has no identical copy in examples/databases:\n%s", code)
 		}
-		for _, code := range shown {
-			if !strings.Contains(tested, code) {
-				t.Errorf("this code in %s has no identical copy in examples/databases:\n%s", page, code)
-			}
+	}
+}
+
+func TestManualKeepsItsWordLimits(t *testing.T) {
+	for limit, pages := range map[int]string{
+		1_000:  "README.md",
+		6_000:  "docs/locks.md docs/jobs.md docs/http.md docs/production.md",
+		11_000: "docs/safety.md docs/servers.md docs/operations.md docs/stores.md docs/performance.md docs/redsync.md",
+	} {
+		words := 0
+		for page := range strings.FieldsSeq(pages) {
+			text, _, _ := strings.Cut(read(t, page), "\n## Problems\n") // problem types are API
+			words += len(strings.Fields(text))
+		}
+		if words > limit {
+			t.Errorf("%s: %d words, want at most %d; see CONTRIBUTING.md", pages, words, limit)
 		}
 	}
 }

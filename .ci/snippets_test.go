@@ -17,7 +17,7 @@ import (
 // packages lists the packages that snippets may use without an import. The latest release's
 // snippets use it too, so changing a path here hides that their programs have broken.
 var packages = map[string]string{
-	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
+	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "os": "os", "slog": "log/slog", "sql": "database/sql",
 	"fnv": "hash/fnv", "sha256": "crypto/sha256", "strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
 	"gin":         "github.com/gin-gonic/gin",

@@ -66,7 +66,7 @@
 //
 // # Manual
 //
-// [Production] sets up each deployment, [Operations] explains the settings, and [Recipes]
+// [Production] sets up each deployment, [Operations] explains the settings, and [Locks]
 // has code for common tasks. [Safety] lists the guarantees and their conditions. Above
 // all, no lock can stop a paused holder from writing late; see [Lease.Fence]. For
 // scheduled jobs and leaders, use package
@@ -76,7 +76,7 @@
 // [Migrating]: https://github.com/quorumlock/quorumlock/blob/main/docs/redsync.md
 // [Production]: https://github.com/quorumlock/quorumlock/blob/main/docs/production.md
 // [Operations]: https://github.com/quorumlock/quorumlock/blob/main/docs/operations.md
-// [Recipes]: https://github.com/quorumlock/quorumlock/blob/main/docs/recipes.md
+// [Locks]: https://github.com/quorumlock/quorumlock/blob/main/docs/locks.md
 // [Safety]: https://github.com/quorumlock/quorumlock/blob/main/docs/safety.md
 package redlock
 

@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
-// guideMain serves one request with the functions of docs/production.md, and shuts down in the
+// guideMain serves one request with the functions of the guide, and shuts down in the
 // documented order. Its arguments are an address, a password and a mode.
 const guideMain = `package main
 
@@ -35,9 +35,9 @@ func main() {
 	leading, limited, done := make(chan struct{}), make(chan bool, 1), make(chan error)
 	hung := func(ctx context.Context, _ *redlock.Lease) error { <-ctx.Done(); limited <- true; return ctx.Err() }
 	time.AfterFunc(time.Minute, func() { panic("the service hangs") })
-	go func() {
-		done <- runJobs(ctx, locker, hung, func(ctx context.Context, _ *redlock.Lease) { close(leading); <-ctx.Done() })
-	}()
+	lead := func(ctx context.Context, _ *redlock.Lease) { close(leading); <-ctx.Done() }
+	go func() { done <- runLeader(ctx, locker, lead) }()
+	go func() { reportHourly(ctx, locker, hung); done <- nil }()
 	response := httptest.NewRecorder()
 	handle(locker, work)(response, httptest.NewRequest("POST", "/", nil))
 	fmt.Println("status", response.Code)
@@ -46,7 +46,7 @@ func main() {
 		<-limited
 	}
 	stop()
-	fmt.Println("shutdown:", errors.Join(<-done, locker.Close(context.Background()), client.Close()))
+	fmt.Println("shutdown:", errors.Join(<-done, <-done, locker.Close(context.Background()), client.Close()))
 }
 `
 
@@ -56,11 +56,11 @@ func TestProductionGuideService(t *testing.T) {
 	}
 	t.Parallel()
 	program := guideMain
-	for _, name := range []string{"openLocker", "handle", "runJobs"} {
-		program += goSnippet(t, "../docs/production.md", "func "+name+"(")
+	for name, page := range map[string]string{"openLocker": "production", "handle": "locks", "reportHourly": "jobs", "runLeader": "jobs"} {
+		program += goSnippet(t, "../docs/"+page+".md", "func "+name+"(")
 	}
 	program = strings.NewReplacer(
-		"Strict: true, ", "", `KeyPrefix: "lock:"`, `KeyPrefix: "lock:", BestEffort: bestEffort`,
+		`KeyPrefix: "lock:"`, `KeyPrefix: "lock:", BestEffort: bestEffort`,
 		"time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))", "100*time.Millisecond", "50*time.Minute", "time.Millisecond",
 		"WithMaxWait(time.Second)", "WithMaxWait(5*time.Second)", // allow for a busy machine
 	).Replace(program)

@@ -15,7 +15,7 @@ import (
 //
 //	go test ./redlock -run '^$' -bench Progress -benchtime 1x -count 3
 //
-// These are medians on the machine of docs/performance.md. The first two scenarios have a
+// These are medians on two cores of an AMD EPYC. The first two scenarios have a
 // 2 ms round trip.
 //
 //   - With Fair, an overloaded Locker gets 0.96 times as many turns as each of four others.

@@ -40,8 +40,8 @@ func goSnippet(t *testing.T, path, prefix string) string {
 	return string(match[1])
 }
 
-// TestREADMEProgram combines the README's first program with checkNodes and
-// outcome from docs/recipes.md, and runs it on a newly started server. The first
+// TestREADMEProgram combines the README's program with the recipes checkNodes and
+// outcome, and runs it on a newly started server. The first
 // case succeeds. The others insert a statement or change the server to cause
 // each kind of failure.
 func TestREADMEProgram(t *testing.T) {
@@ -58,6 +58,7 @@ func TestREADMEProgram(t *testing.T) {
 	}
 	server := startServer(t, redisproc.Options{})
 	replace("127.0.0.1:6379", server.Addr())
+	replace(`"lock:"`, `"lock:", BestEffort: true`)
 	// Allow for a busy machine, but not for a quarantine.
 	replace("WithMaxWait(time.Minute", "WithMaxWait(5*time.Second")
 	onServer := func(command ...any) func() { return func() { server.do(t, command...) } }
@@ -79,7 +80,7 @@ func TestREADMEProgram(t *testing.T) {
 			setUp: onServer("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
 			wantLogs: []string{"redlock: release", "; function returned: context canceled"},
 		},
-		{setUp: onServer("set", "cache:report", "other"), want: "not started: lock is held", wantLogs: []string{"gave up after 5s"}},
+		{setUp: onServer("set", "lock:report", "other"), want: "not started: lock is held", wantLogs: []string{"gave up after 5s"}},
 		{
 			setUp: func() { server.Kill() }, want: "not started: too few nodes",
 			wantLogs: []string{
@@ -95,12 +96,15 @@ func TestREADMEProgram(t *testing.T) {
 	}
 	const check = "ctx, cancel := context.WithCancelCause(ctx); defer cancel(nil)\n" +
 		"if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
-	replace(`"log"`, `"errors"; "log"; "os"`)
-	replace("return locker.With", check+before+"err = locker.With")
+	replace(`"log"`, `"log"; "os"`)
+	replace("err = locker.With", check+before+"err = locker.With")
 	replace("return nil", inside+"return ctx.Err()")
-	replace("})\n}\n", "})\nlog.Print(`outcome: `, outcome(err))\nreturn err\n}\n") // at the end of run
-	program += goSnippet(t, "../docs/recipes.md", "func checkNodes(")
-	program += goSnippet(t, "../docs/recipes.md", "func outcome(")
+	replace("if err := errors.Join", "log.Print(`outcome: `, outcome(err))\nif err := errors.Join")
+	recipes, err := os.ReadFile("recipes_example_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	program += strings.Join(regexp.MustCompile(`(?ms)^func (checkNodes|outcome)\(.*?^}\n`).FindAllString(string(recipes), -1), "")
 	binary := buildProgram(t, program)
 	for i, test := range tests {
 		if test.setUp != nil {
@@ -120,7 +124,7 @@ func TestREADMEProgram(t *testing.T) {
 	}
 }
 
-// TestREADMEProgramOnThreeMasters applies the README's diff to its first program. The result
+// TestREADMEProgramOnThreeMasters gives the README's program three addresses. It
 // must lock on new servers and with one of them stopped, but not with two.
 func TestREADMEProgramOnThreeMasters(t *testing.T) {
 	if testing.Short() {
@@ -128,25 +132,12 @@ func TestREADMEProgramOnThreeMasters(t *testing.T) {
 	}
 	redisproc.RequireStrict(t)
 	t.Parallel()
-	page, err := os.ReadFile("../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	diff := regexp.MustCompile("```diff\n-(.*\n)((?:\\+.*\n)+)```").FindStringSubmatch(string(page))
-	if diff == nil {
-		t.Fatal("the README has no diff that replaces one line")
-	}
-	added := strings.ReplaceAll(diff[2], "+\t", "\t")
-	program := strings.Replace(goSnippet(t, "../README.md", "package main"), diff[1], added, 1)
 	servers, _ := startServers(t, 3)
-	for i, server := range servers {
-		program = strings.Replace(program, fmt.Sprint(`"127.0.0.1:700`, i+1, `"`), `"`+server.Addr()+`"`, 1)
-	}
-	if strings.Contains(program, "BestEffort") {
-		t.Fatalf("the diff does not apply:\n%s", program)
-	}
-	// Shorten the quarantine, and the wait without a quorum.
-	program = strings.NewReplacer(`KeyPrefix: "lock:"`, `KeyPrefix: "lock:", MaxTTL: 5 * time.Second`, "time.Minute", "15 * time.Second").Replace(program)
+	program := strings.NewReplacer(
+		`"127.0.0.1:6379"`, fmt.Sprintf("%q, %q, %q", servers[0].Addr(), servers[1].Addr(), servers[2].Addr()),
+		`"lock:"`, `"lock:", MaxTTL: 5 * time.Second`, // shortens the quarantine
+		"time.Minute", "15 * time.Second", // and the wait without a quorum
+	).Replace(goSnippet(t, "../README.md", "package main"))
 	binary := buildProgram(t, program)
 	for stopped, want := range []string{"building the report", "building the report", "no quorum"} {
 		out, err := exec.CommandContext(t.Context(), binary).CombinedOutput()

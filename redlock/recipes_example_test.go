@@ -1,7 +1,6 @@
 package redlock_test
 
-// This file holds the code of docs/recipes.md, which explains it. recipes_test.go
-// tests it, and go test ./.ci checks that the page matches it.
+// These are recipes to copy. The manual links to them, and recipes_test.go tests them.
 
 import (
 	"context"
@@ -14,6 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// checkNodes logs the nodes' problems at startup. Locker.Ready needs only a quorum, so it misses
+// one wrong address or password among several.
 func checkNodes(ctx context.Context, locker *redlock.Locker) error {
 	report, err := locker.Audit(ctx)
 	if err != nil {
@@ -27,6 +28,7 @@ func checkNodes(ctx context.Context, locker *redlock.Locker) error {
 	return nil
 }
 
+// outcome describes the error of Do, whose function can return the same errors as the lock.
 func outcome(err error) string {
 	switch ran := redlock.Ran(err); {
 	case err == nil:
@@ -43,6 +45,8 @@ func outcome(err error) string {
 	return "not started: canceled, closed or invalid"
 }
 
+// isLocked reports whether key is locked. The answer may already be stale, so call TryDo to run work
+// only if the key is free. An error does not mean that it is free.
 func isLocked(ctx context.Context, locker *redlock.Locker, key string) (bool, error) {
 	state, err := locker.Inspect(ctx, key)
 	if err != nil {
@@ -56,6 +60,15 @@ type cache interface {
 	Set(ctx context.Context, key, value string)
 }
 
+// getOrBuild fills a cache without a stampede: on a miss, one process builds the value while the
+// others wait. A Locker with BestEffort suits it.
+//
+//   - If Redis is down or hangs, a miss builds without the lock within 250 ms, unless it waits for
+//     another builder. If the cache is in Redis too, give Get and Set short timeouts.
+//   - If the lock is still held after 5 s, the caller gets ErrHeld. To avoid that wait, return a
+//     stale value instead of calling Do.
+//   - If the lock is lost, the value is still good. The recipe therefore builds with the caller's
+//     context, and returns only build's own error.
 func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string, build func(context.Context) (string, error)) (string, error) {
 	value, found := c.Get(ctx, key)
 	if found {
@@ -91,10 +104,18 @@ func getOrBuild(ctx context.Context, locker *redlock.Locker, c cache, key string
 	return value, err
 }
 
+// placeOrder holds both keys or neither. A few free keys take about as long as one. Each has its own
+// fencing token, leases[key].Fence().
 func placeOrder(ctx context.Context, locker *redlock.Locker, place func(context.Context, redlock.Leases) error) error {
 	return locker.DoAll(ctx, []string{"stock:42", "stock:7"}, place)
 }
 
+// takeOverJob continues a lock, with its fencing token, in a queue's worker. The producer puts the
+// secret result of Lease.HandOver into the job. The lock is not renewed while the job waits, so the
+// producer first calls Lease.Extend, with at most MaxTTL.
+//
+// A handover token works once, so a job that is delivered twice never has two holders. The second
+// delivery still runs afterward, so work must check whether it is done.
 func takeOverJob(ctx context.Context, locker *redlock.Locker, key, handoverToken string, work func(context.Context, *redlock.Lease) error) error {
 	lease, err := locker.TakeOver(ctx, key, handoverToken)
 	if errors.Is(err, redlock.ErrLost) { // expired or already used
@@ -111,6 +132,9 @@ func takeOverJob(ctx context.Context, locker *redlock.Locker, key, handoverToken
 	return errors.Join(work(working, lease), context.Cause(lease.Context()))
 }
 
+// lockerFor spreads keys over several sets of nodes. Add CPU and network capacity first. Give the sets
+// permanent names, and hash keys identically in every process. DoAll cannot span sets. Adding a set
+// to N moves one key in N+1, whose fencing tokens keep increasing if clocks are accurate.
 func lockerFor(sets map[string]*redlock.Locker, key string) *redlock.Locker {
 	var best string
 	var highest uint64
@@ -128,6 +152,15 @@ func lockerFor(sets map[string]*redlock.Locker, key string) *redlock.Locker {
 	return sets[best]
 }
 
+// doWhileMoving moves keys to other nodes without stopping the clients: to another set of lockerFor,
+// or between one slot and three shards of a Cluster. Deploy each step everywhere before the next:
+//
+//  1. Lock with the old Locker.
+//  2. Hold both locks through this function. A failover of the old node still ends leases.
+//  3. Lock with the new Locker. Only then delete the old marker.
+//
+// It covers only exclusive locks without handovers or jobs. With Fenced, adapt it to pass on the
+// larger fencing token.
 func doWhileMoving(ctx context.Context, from, to *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {
 	if from == to {
 		return from.Do(ctx, key, work)

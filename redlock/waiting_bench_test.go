@@ -13,7 +13,7 @@ import (
 )
 
 // The tests in this file are also the benchmark for tuning package turn. They run in virtual time,
-// so they need no quiet machine. docs/performance.md has their figures:
+// so they need no quiet machine. This prints their figures:
 //
 //	go test ./redlock -run TestWaiting -v
 

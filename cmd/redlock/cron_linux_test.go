@@ -24,8 +24,8 @@ func TestCronRecipeEndsAndReportsHungJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	entries := regexp.MustCompile(` shop  (.*) -- /opt/shop/`).FindAllStringSubmatch(string(page), -1)
-	if len(entries) != 3 {
-		t.Fatalf("found %q, want 3 crontab entries", entries)
+	if len(entries) != 2 {
+		t.Fatalf("found %q, want 2 crontab entries", entries)
 	}
 	for i, entry := range entries {
 		line := "exec " + strings.Replace(entry[1], "-at-least 5m", "-at-least 100ms", 1) + " -max-ttl 2m -- "
@@ -58,7 +58,7 @@ func (h *host) checkHungJob(line, trap string, status int, outputs ...string) {
 	}
 	h.awaitState(pid, 'Z')
 	poll.Until(h, "a run on another host", func() bool {
-		h.check(line+`sh -c 'echo ran >log'`, 0, "")
+		h.check("("+line+`sh -c 'echo ran >log') || [ $? = 75 ]`, 0, "")
 		return h.read("log") != ""
 	})
 }

@@ -165,14 +165,18 @@ func TestDocumentedSchedules(t *testing.T) {
 		h.must(h.client(i).Do(t.Context(), acl...).Err())
 	}
 	commands := find("jobs.md", `redlock,? (exec,? .*) --,? /`)
-	if len(commands) != 5 {
-		t.Fatalf("found %q, want 5 commands", commands)
+	if len(commands) != 4 {
+		t.Fatalf("found %q, want 4 commands", commands)
 	}
 	for i, command := range commands {
 		flags := fmt.Sprintf(" -max-ttl 2m -prefix lock:%d:", i)
 		line := "redlock " + strings.ReplaceAll(command[1], ",", "") + flags + " -- echo ran"
 		h.check("redlock init -unused"+flags, 0, "locks can be acquired")
-		h.check(`for host in 1 2 3; do { `+line+`; echo $?; } & done 2>&1 | sort | xargs | tr '\n' .`, 0, "0 0 0 ran.")
+		want := "0 75 75 ran." // the skips print nothing
+		if strings.Contains(line, " -E ") {
+			want = "0 0 0 ran."
+		}
+		h.check(`for host in 1 2 3; do { `+line+`; echo $?; } & done 2>&1 | sort | xargs | tr '\n' .`, 0, want)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
-// ordersHandler is the handler in the project's README. It stands in for your service.
+// ordersHandler is the handler in httpguard's documentation. It stands in for your service.
 func ordersHandler(ctx context.Context, db *sql.DB, user func(*http.Request) string) (http.Handler, error) {
 	guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
 	if err != nil {

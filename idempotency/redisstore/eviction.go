@@ -10,6 +10,7 @@ import (
 
 // checksPerSecond is how many new keys must pass the check for eviction before the others of that
 // second skip it. One would not do, because a client may spread its keys over several masters.
+// One evicting master among dozens can still go unnoticed for a few seconds.
 const checksPerSecond = 32
 
 // evictionChecks decides which claims check for eviction, because INFO takes longer than a claim.

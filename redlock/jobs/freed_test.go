@@ -103,7 +103,7 @@ func TestEnsureRecordsRunThatReleasedItsLock(t *testing.T) {
 	})
 }
 
-// This is a limit that docs/jobs.md states.
+// This is a limit that docs/operations.md states.
 func TestEvictionRepeatsJobWithBestEffort(t *testing.T) {
 	admin, l := startOneServer(t, [2]string{"maxmemory-policy", "volatile-lru"}, [2]string{"maxmemory", "8mb"})
 	must := func(err error) {

@@ -3,6 +3,7 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 	"testing"
@@ -61,6 +62,60 @@ func TestEnsureSucceedsOnEveryDay(t *testing.T) {
 			})
 		})
 	}
+}
+
+// backUpNightly is the recipe in docs/jobs.md.
+func backUpNightly(ctx context.Context, locker *redlock.Locker, backup func(context.Context, *redlock.Lease) error) {
+	for {
+		if hour := time.Now().UTC().Hour(); hour == 3 || hour == 4 {
+			err := jobs.Ensure(ctx, locker.WithMaxWait(9*time.Minute), "backup", 24*time.Hour, jobs.WithLimit(3*time.Hour, backup))
+			skipped := !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) // done, or running elsewhere
+			if err != nil && !skipped {
+				slog.Error("backup", "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(10 * time.Minute):
+		}
+	}
+}
+
+// On the second night, a deployment interrupts the run.
+func TestNightlyRecipeSucceedsOnceInEachWindow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	bubble.Test(t, func(t *testing.T) {
+		c, midnight := newCluster(1), time.Now() // a bubble starts at midnight UTC
+		var successes []string
+		backup := func(ctx context.Context, _ *redlock.Lease) error {
+			began := time.Now().UTC()
+			select {
+			case <-ctx.Done():
+			case <-time.After(30 * time.Minute):
+				successes = append(successes, began.Format("Jan 2, 15h"))
+			}
+			return ctx.Err()
+		}
+		for _, deployment := range []time.Duration{day + 3*time.Hour + 5*time.Minute, day + 6*time.Hour} {
+			ctx, cancel := context.WithDeadline(t.Context(), midnight.Add(deployment))
+			var hosts sync.WaitGroup
+			for range 2 {
+				h := c.host(t, redlock.Config{TTL: time.Hour, MaxTTL: time.Hour, BestEffort: true})
+				hosts.Go(func() {
+					defer h.Close(t.Context())
+					backUpNightly(ctx, h.Locker, backup)
+				})
+			}
+			hosts.Wait()
+			cancel()
+		}
+		if want := []string{"Jan 1, 03h", "Jan 2, 03h"}; !slices.Equal(successes, want) {
+			t.Errorf("successful runs began on %q, want %q", successes, want)
+		}
+	})
 }
 
 func TestEnsureCountsFromStartOfLastSuccess(t *testing.T) {

@@ -156,7 +156,7 @@ func TestBusySentinelMasterGetsOneHandshake(t *testing.T) {
 	}
 }
 
-// The Locker has the settings of docs/jobs.md, and the client those of docs/production.md.
+// The Locker has the settings of docs/jobs.md, and the client go-redis' defaults.
 func TestLeaderKeepsTermWhenConnectionsAreDropped(t *testing.T) {
 	ctx := scenario(t)
 	g := startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: 1, DownAfter: never, Args: anyLag})

@@ -38,7 +38,7 @@ func TestMigrationToShardsWithStop(t *testing.T) {
 	}
 }
 
-// doWhileMoving is the recipe in docs/recipes.md.
+// doWhileMoving is the recipe in redlock/recipes_example_test.go.
 func doWhileMoving(ctx context.Context, from, to *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {
 	if from == to {
 		return from.Do(ctx, key, work)

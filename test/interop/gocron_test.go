@@ -23,7 +23,10 @@ import (
 
 var _ gocron.Elector = (*jobs.Elector)(nil)
 
-// schedule is the recipe in docs/jobs.md.
+// schedule is a recipe that runs job every minute on the leader. Call it as
+// schedule(ctx, locker, jobs.WithLimit(10*time.Minute, job)).
+//
+// gocron.WithDistributedElector accepts an Elector too, but skips jobs silently in an outage.
 func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Context, *redlock.Lease) error) error {
 	elector, err := jobs.StartElector(ctx, locker, "scheduler", nil)
 	if err != nil {

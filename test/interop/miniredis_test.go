@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -74,9 +76,9 @@ func TestLocksShareScriptsOnMiniredis(t *testing.T) {
 	})
 }
 
-// newLocker is the recipe in docs/testing.md.
+// newLocker returns a Locker for a test. It uses no socket, so it also works in a synctest bubble.
 func newLocker(t *testing.T, server *miniredis.Miniredis) *redlock.Locker {
-	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	client := redis.NewClient(&redis.Options{Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() }})
 	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
 	if err != nil {
 		t.Fatal(err)
@@ -91,13 +93,16 @@ func newLocker(t *testing.T, server *miniredis.Miniredis) *redlock.Locker {
 }
 
 func TestSecondLockerAcquiresAfterFastForward(t *testing.T) {
-	server := miniredis.RunT(t)
-	first, second := newLocker(t, server), newLocker(t, server)
-	acquire(t, first, "k")
-	server.FastForward(ttl)
-	_, err := first.TryAcquire(t.Context(), "k")
-	wantError(t, err, redlock.ErrHeld)
-	acquire(t, second, "k")
+	synctest.Test(t, func(t *testing.T) {
+		server := miniredis.NewMiniRedis()
+		t.Cleanup(server.Close)
+		first, second := newLocker(t, server), newLocker(t, server)
+		acquire(t, first, "k")
+		server.FastForward(ttl)
+		_, err := first.TryAcquire(t.Context(), "k")
+		wantError(t, err, redlock.ErrHeld)
+		acquire(t, second, "k")
+	})
 }
 
 // forEachClient runs test for each kind of client and mode that can use plain miniredis.

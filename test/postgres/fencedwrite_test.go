@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// updateStock is the recipe in docs/fencing.md.
+// updateStock is the recipe in docs/locks.md.
 func updateStock(ctx context.Context, locker *redlock.Locker, db *sql.DB, product int64, compute func(available int) int) error {
 	key := fmt.Sprint("stock:", product)
 	return locker.WithMaxWait(time.Minute).Do(ctx, key, func(ctx context.Context, lease *redlock.Lease) error {
@@ -41,7 +41,7 @@ var fencedWriteConfig = redlock.Config{KeyPrefix: "lock:", Fenced: true, TTL: ti
 
 // documentedStock returns a database with the manual's tables and ten items of product 42.
 func documentedStock(t *testing.T) *sql.DB {
-	return database(t, sqlSnippet(t, "../../docs/fencing.md")+"INSERT INTO stock VALUES (42, 10)")
+	return database(t, sqlSnippet(t, "../../docs/locks.md")+"INSERT INTO stock VALUES (42, 10)")
 }
 
 func wantAvailable(t *testing.T, db *sql.DB, want int64) {

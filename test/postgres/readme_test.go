@@ -41,7 +41,7 @@ func TestREADMEConditionalWriteNeverOversells(t *testing.T) {
 	wantAvailable(t, db, 0)
 }
 
-// ordersHandler is the recipe in README.md.
+// ordersHandler is the recipe in the documentation of package httpguard.
 func ordersHandler(ctx context.Context, db *sql.DB, user func(*http.Request) string) (http.Handler, error) {
 	guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{})
 	if err != nil {
@@ -62,7 +62,7 @@ func ordersHandler(ctx context.Context, db *sql.DB, user func(*http.Request) str
 	})), nil
 }
 
-func TestREADMEHandlerPlacesOneOrderPerKey(t *testing.T) {
+func TestOrdersRecipePlacesOneOrderPerKey(t *testing.T) {
 	db := database(t, "CREATE TABLE purchase (customer text)")
 	handler, err := ordersHandler(t.Context(), db, func(*http.Request) string { return "u1001" })
 	must(t, err)

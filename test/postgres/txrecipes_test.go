@@ -2,11 +2,14 @@ package postgres
 
 import (
 	"context"
-	"crypto/sha256"
+	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// mount, sellHandler, refreshRates, chargeKey and enqueueReceipt are the recipes in docs/http.md.
+// The functions before the first test are the recipes of docs/http.md and docs/stores.md.
 
 func mount(mux *http.ServeMux, prefix string, protect func(http.Handler) http.Handler, router http.Handler) {
 	mux.Handle(prefix+"/", protect(http.StripPrefix(prefix, router)))
@@ -48,33 +51,80 @@ func refreshRates(ctx context.Context, locker *redlock.Locker, refresh func(cont
 	return locker.WithMaxWait(time.Second).Do(context.WithoutCancel(ctx), "rates", refresh)
 }
 
-func chargeKey(ctx context.Context) string {
-	key := httpguard.RunOf(ctx).Key.String() // includes the operation and the user
-	return fmt.Sprintf("charge-%x", sha256.Sum256([]byte(key)))
-}
-
-func enqueueReceipt(ctx context.Context, orderID int64) error {
-	_, err := pgstore.Tx(ctx).ExecContext(ctx, "INSERT INTO outbox (kind, order_id) VALUES ('receipt', $1)", orderID)
+func enqueueCharge(ctx context.Context, order int64) error {
+	_, err := pgstore.Tx(ctx).ExecContext(ctx, "INSERT INTO outbox (order_id) VALUES ($1)", order)
 	return err
 }
 
-func TestRecipesForOtherSystemsSurviveRollback(t *testing.T) {
-	db := database(t, "CREATE TABLE outbox (kind text, order_id bigint)")
+// chargeNext returns sql.ErrNoRows if nothing is due. After a failure or crash, the order is due again in a minute.
+func chargeNext(ctx context.Context, db *sql.DB, charge func(ctx context.Context, order int64, key string) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	var id string
+	var order int64
+	err := db.QueryRowContext(ctx, `UPDATE outbox SET due = now() + interval '1 minute'
+		WHERE id = (SELECT id FROM outbox WHERE due <= now() ORDER BY due LIMIT 1 FOR UPDATE SKIP LOCKED)
+		RETURNING id, order_id`).Scan(&id, &order)
+	if err != nil {
+		return err
+	}
+	if err := charge(ctx, order, id); err != nil {
+		return err
+	}
+	_, err = db.ExecContext(ctx, "DELETE FROM outbox WHERE id = $1", id)
+	return err
+}
+
+func TestOutboxRecipeChargesEachCommittedOrderOnce(t *testing.T) {
+	db := database(t, sqlSnippet(t, "../../docs/http.md"))
 	g, err := pgstore.NewTxGuard(t.Context(), db, pgstore.TxConfig{})
 	must(t, err)
 	defer g.Wait(t.Context())
-	charges := map[string]bool{}
-	for _, key := range []string{"a", "b"} {
-		for _, status := range []int{500, 201, 201} {
+	var lastOrder int64
+	for _, key := range []string{"a", "b", "c"} {
+		for _, status := range []int{500, 201, 201} { // a rollback, a commit and a replay
 			wantResponse(t, post(protect(t, g, httpguard.IdempotentConfig{}, func(w http.ResponseWriter, r *http.Request) {
-				charges[chargeKey(r.Context())] = true
-				must(t, enqueueReceipt(r.Context(), 1001))
+				lastOrder++
+				must(t, enqueueCharge(r.Context(), lastOrder))
 				w.WriteHeader(status)
 			}), key), status, "")
 		}
 	}
-	if receipts := queryInt(t, db, "SELECT count(*) FROM outbox"); receipts != 2 || len(charges) != 2 {
-		t.Errorf("got %d receipts and %d charges, want 2 of each", receipts, len(charges))
+
+	var mu sync.Mutex // guards calls
+	calls := map[string][]int64{}
+	errLostReply := errors.New("the provider charged, but its reply was lost")
+	charge := func(_ context.Context, order int64, key string) error {
+		mu.Lock()
+		defer mu.Unlock()
+		calls[key] = append(calls[key], order)
+		if order == 2 && len(calls[key]) == 1 {
+			return errLostReply
+		}
+		return nil
+	}
+	drain := func(wantLeft int64) {
+		var workers sync.WaitGroup
+		for range 4 {
+			workers.Go(func() {
+				var err error
+				for err == nil || err == errLostReply {
+					err = chargeNext(t.Context(), db, charge)
+				}
+				wantErr(t, "an idle worker", err, sql.ErrNoRows)
+			})
+		}
+		workers.Wait()
+		if left := queryInt(t, db, "SELECT count(*) FROM outbox"); left != wantLeft {
+			t.Errorf("the outbox has %d rows, want %d", left, wantLeft)
+		}
+	}
+	drain(1)
+	_, err = db.ExecContext(t.Context(), "UPDATE outbox SET due = due - interval '1 minute'")
+	must(t, err)
+	drain(0)
+	if got := fmt.Sprint(slices.SortedFunc(maps.Values(calls), slices.Compare)); got != "[[2 2] [4] [6]]" {
+		t.Errorf("the provider's keys were used for the orders %s, want [[2 2] [4] [6]]", got)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 // often moves the processor to another thread, although these calls never wait.
 //
 // It serves connections without TLS or hooks, and is the library's only use of unsafe.
-// On the machine of docs/performance.md, it gives 1.04 to 1.10 times the rate of net.Conn,
+// On two cores of an AMD EPYC, it gives 1.04 to 1.10 times the rate of net.Conn,
 // with 0.84 to 0.96 times the client's CPU. These are median ratios of nine pairs of runs
 // of this command, built with and without the call of useRawSocket:
 //
