@@ -35,7 +35,7 @@ type outageClient struct {
 	hold func(context.Context) (lost context.Context, renew func(context.Context) error, err error)
 }
 
-// TestOneServerOutage backs the README's comparison of what each library does when its
+// TestOneServerOutage backs the manual's comparison of what each library does when its
 // only server is down, hangs, or restarts without its data. Run it with -v to see the errors.
 func TestOneServerOutage(t *testing.T) {
 	if testing.Short() {
