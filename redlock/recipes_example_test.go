@@ -157,10 +157,10 @@ func lockerFor(sets map[string]*redlock.Locker, key string) *redlock.Locker {
 //
 //  1. Lock with the old Locker.
 //  2. Hold both locks through this function. A failover of the old node still ends leases.
-//  3. Lock with the new Locker. Only then delete the old marker.
+//  3. Lock with the new Locker. After a move within a Cluster, delete the old marker last.
 //
-// It covers only exclusive locks without handovers or jobs. With Fenced, adapt it to pass on the
-// larger fencing token.
+// It covers only exclusive locks without handovers or jobs. To move fenced keys between sets, adapt
+// it to pass on the larger fencing token. Within a Cluster, stop the clients of fenced keys instead.
 func doWhileMoving(ctx context.Context, from, to *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {
 	if from == to {
 		return from.Do(ctx, key, work)
