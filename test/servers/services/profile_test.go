@@ -1,6 +1,7 @@
 package services
 
 import (
+	"maps"
 	"strings"
 	"time"
 )
@@ -21,6 +22,7 @@ type profile struct {
 	crossSlot        string // otherwise, the reply to a script that spans slots, if not CROSSSLOT
 	ignoresTags      bool   // the whole key selects its shard
 	clusterNodes     int    // in CLUSTER INFO, if more than 1
+	oneShard         bool   // CLUSTER INFO says that those nodes form one shard
 }
 
 // Special values in profile.info.
@@ -127,6 +129,21 @@ func memorystoreCluster(more string) profile {
 
 func memoryDB(more string) profile {
 	return profile{info: fields(likeRedis + inCluster + "server_name:valkey " + more), blocked: unknown("CONFIG")}
+}
+
+// defaultMemoryDB has one shard, which consists of a master and a replica.
+func defaultMemoryDB() profile {
+	p := memoryDB("connected_slaves:1")
+	p.clusterNodes, p.oneShard = 2, true
+	return p
+}
+
+// newDragonfly is version 2.2 or later, which reports a run_id.
+func newDragonfly() profile {
+	p := dragonfly
+	p.info = maps.Clone(p.info)
+	maps.Copy(p.info, fields("run_id dragonfly_version:df-v2.2.0"))
+	return p
 }
 
 func azureCache(more string) profile {

@@ -222,7 +222,11 @@ func (s *service) answer(args []string, links []link) (reply string, err error) 
 			host, port, _ := net.SplitHostPort(s.addr())
 			return "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n" + bulk(host) + ":" + port + "\r\n" + bulk(s.runID), nil
 		}
-		return bulk(fmt.Sprintf("cluster_known_nodes:%d\r\n", max(1, s.clusterNodes))), nil
+		info := fmt.Sprintf("cluster_known_nodes:%d\r\n", max(1, s.clusterNodes))
+		if s.oneShard {
+			info += "cluster_size:1\r\n"
+		}
+		return bulk(info), nil
 	case "EVALSHA":
 		source, known := s.scripts.Load(cachedScript{shard, args[1]})
 		if !known {

@@ -25,6 +25,7 @@ const (
 	noMaxLag     = "warning: does not report min-replicas-max-lag"
 	noClock      = "warning: does not allow this user to run time"
 	isKeyDB      = "warning: runs KeyDB"
+	onlyShard    = "warning: is the master of its cluster's only shard"
 	barEvicting  = "problem: is not a voter: it can evict locks"
 	barMayEvict  = "problem: is not a voter: it does not report its eviction policy"
 	barProxied   = "problem: is not a voter: it is behind a proxy"
@@ -34,6 +35,8 @@ const (
 	barAnonymous = "problem: does not report its identity"
 	barReplica   = "problem: is a replica"
 	barMember    = "problem: is one of 6 nodes of a cluster"
+	barPair      = "problem: is one of 2 nodes of a cluster"
+	barAlone     = "problem: is not a voter: it lacks min-replicas-to-write"
 	noFencing    = "problem: cannot run the script that issues fencing tokens"
 	noMarker     = "problem: cannot be checked"
 	noScripts    = "problem: cannot run the lock's scripts"
@@ -66,8 +69,11 @@ var services = map[string]struct {
 		"AllowUnidentified": {barSharded, proxied, mayEvict},
 		allowed:             {proxied, mayEvict},
 	}},
-	"MemoryDB":                      {memoryDB(""), nil},
-	"MemoryDB, replicated":          {memoryDB("connected_slaves:1"), verdicts{"": {noIsolation}}},
+	"MemoryDB":             {memoryDB(""), nil},
+	"MemoryDB, replicated": {memoryDB("connected_slaves:1"), verdicts{"": {noIsolation}}},
+	"MemoryDB, defaults": {defaultMemoryDB(), verdicts{
+		"": {barPair}, "BestEffort": {barPair}, "tag": {barAlone}, allowed: {onlyShard},
+	}},
 	"MemoryDB, blank run_id":        {memoryDB("run_id:"), verdicts{"": {barAnonymous}, allowed: {anonymous}, allowedStrict: {anonymous}}},
 	"Memorystore, defaults":         {memorystore(evicting), verdicts{"": {barEvicting}}},
 	"Memorystore":                   {memorystore(""), nil},
@@ -92,6 +98,7 @@ var services = map[string]struct {
 		allowedStrict:            {barShortTTL, anonymous},
 		"BestEffort Fair":        {noQueues},
 	}},
+	"Dragonfly 2.2": {newDragonfly(), verdicts{"": {barShortTTL}, allowed: {barShortTTL}, "Fair": {barShortTTL, noQueues}}},
 	"Garnet, defaults": {garnet(false), verdicts{
 		"": {barMayEvict, noScripts}, allowed: {noMarker, noScripts, mayEvict}, "BestEffort": {noScripts},
 	}},
