@@ -35,9 +35,9 @@ const claim = `INSERT INTO %s AS seen (resource, last) VALUES ($1, $2)
 ON CONFLICT (resource) DO UPDATE SET last = EXCLUDED.last WHERE seen.last <= EXCLUDED.last`
 
 // Claim records fencing token t for resource and locks the resource until tx
-// ends. It must be the first statement in tx that involves the resource: read
-// all data that the writes depend on after Claim and in the same transaction.
-// Otherwise updates can be lost, as the package documentation shows.
+// ends. It must be the first statement in tx that involves the resource. Commit
+// tx even if it only reads data that later writes depend on. Otherwise updates
+// can be lost, as the package documentation shows.
 //
 // Claim blocks until other transactions that have claimed the resource end, or
 // until ctx is done. If a higher token has been committed, Claim changes

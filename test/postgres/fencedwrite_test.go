@@ -13,27 +13,37 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// updateStock is the recipe in docs/locks.md.
+// updateStock and inFencedTx are the recipe in docs/locks.md.
 func updateStock(ctx context.Context, locker *redlock.Locker, db *sql.DB, product int64, compute func(available int) int) error {
-	key := fmt.Sprint("stock:", product)
-	return locker.WithMaxWait(time.Minute).Do(ctx, key, func(ctx context.Context, lease *redlock.Lease) error {
-		tx, err := db.BeginTx(ctx, nil)
+	return locker.WithMaxWait(time.Minute).Do(ctx, fmt.Sprint("stock:", product), func(ctx context.Context, lease *redlock.Lease) error {
+		var available int
+		err := inFencedTx(ctx, db, lease, func(tx *sql.Tx) error {
+			return tx.QueryRowContext(ctx, "SELECT available FROM stock WHERE product = $1", product).Scan(&available)
+		})
 		if err != nil {
 			return err
 		}
-		defer tx.Rollback()
-		if err := fence.Table("fence").Claim(ctx, tx, key, lease.Fence()); err != nil {
-			return err // fence.ErrStale if a newer lease has written
-		}
-		var available int
-		if err := tx.QueryRowContext(ctx, "SELECT available FROM stock WHERE product = $1", product).Scan(&available); err != nil {
+		available = compute(available) // may be slow
+		return inFencedTx(ctx, db, lease, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "UPDATE stock SET available = $1 WHERE product = $2", available, product)
 			return err
-		}
-		if _, err := tx.ExecContext(ctx, "UPDATE stock SET available = $1 WHERE product = $2", compute(available), product); err != nil {
-			return err
-		}
-		return tx.Commit()
+		})
 	})
+}
+
+func inFencedTx(ctx context.Context, db *sql.DB, lease *redlock.Lease, f func(*sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := fence.Table("fence").Claim(ctx, tx, lease.Key(), lease.Fence()); err != nil {
+		return err // fence.ErrStale if a newer lease has claimed the key
+	}
+	if err := f(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 // fencedWriteConfig has a long TTL, so that no renewal notices a lost lock during a test.
@@ -53,29 +63,30 @@ func wantAvailable(t *testing.T, db *sql.DB, want int64) {
 
 func sellOne(available int) int { return available - 1 }
 
-// The first holder loses its lock between its read and its write.
+// The first holder loses its lock after its read, and writes between the second's read and write.
 func TestFencedWriteRecipeLosesNoUpdate(t *testing.T) {
 	db, nodes := documentedStock(t), redlocktest.NewNodes(3)
 	first, second := nodes.Locker(t, fencedWriteConfig), nodes.Locker(t, fencedWriteConfig)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
+	secondRead, firstEnded := make(chan struct{}), make(chan struct{})
+	markRead := sync.OnceFunc(func() { close(secondRead) })
 	var successor sync.WaitGroup
-	defer successor.Wait()
-	const written = "SELECT available = 9 FROM stock"
-	const blocked = "SELECT count(*) > 0 FROM pg_locks WHERE relation = 'fence'::regclass AND cardinality(pg_blocking_pids(pid)) > 0"
-	err := updateStock(ctx, first, db, 42, func(available int) int {
+	err := updateStock(t.Context(), first, db, 42, func(available int) int {
 		nodes.Lose("lock:stock:42")
 		successor.Go(func() {
-			if err := updateStock(ctx, second, db, 42, sellOne); err != nil {
-				t.Errorf("the second holder: %v", err)
-			}
+			defer markRead()
+			wantErr(t, "the second holder", updateStock(t.Context(), second, db, 42, func(available int) int {
+				markRead()
+				<-firstEnded
+				return available - 1
+			}), nil)
 		})
-		until(t, ctx, db, "SELECT ("+written+") OR ("+blocked+")")
+		<-secondRead
 		return available - 1
 	})
+	close(firstEnded)
 	successor.Wait()
-	wantErr(t, "the first holder", err, redlock.ErrLost)
-	wantAvailable(t, db, 8)
+	wantErr(t, "the first holder", err, fence.ErrStale)
+	wantAvailable(t, db, 9)
 }
 
 func TestFencedWriteRecipeRejectsStaleHolder(t *testing.T) {
