@@ -36,7 +36,7 @@ var program = cli.Program{
 		"free":    admin.Free,
 		"version": versionCommand,
 	},
-	Topics: []string{"nodes"},
+	Topics: []string{"nodes", "running"},
 	Help:   help,
 }
 
