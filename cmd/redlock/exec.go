@@ -44,7 +44,11 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		if code == exitHeld {
 			code = s.heldStatus
 		}
-		s.report(c.Stderr, !s.isSilentSkip(err, c.Stderr), "%s", message(err))
+		text := message(err)
+		if s.isTickTaken(err) {
+			text += `; to rerun the job, use "redlock exec" without -at-least or -every`
+		}
+		s.report(c.Stderr, !s.isSilentSkip(err, c.Stderr), "%s", text)
 		return code, nil
 	}
 	status.RaiseInterrupt()

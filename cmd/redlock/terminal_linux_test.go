@@ -168,7 +168,7 @@ func TestCtrlCKeepsLockForRemainingProcesses(t *testing.T) {
 func TestSkippedTickIsExplainedOnTerminal(t *testing.T) {
 	s := newShell(t)
 	s.press("$X -at-least 30s k -- true\n", "[0]$")
-	s.press("$X -at-least 30s k -- true\n", `redlock: skipped: "k" started `, "[75]$")
+	s.press("$X -at-least 30s k -- true\n", `redlock: skipped: "k" started `, "to rerun the job", "[75]$")
 }
 
 func TestCtrlZSuspendsCommand(t *testing.T) {

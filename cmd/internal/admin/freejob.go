@@ -42,7 +42,8 @@ func (s lockSettings) findJob(ctx context.Context, key string, found lockList) l
 func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader, text io.Writer) error {
 	job := l.Jobs[0]
 	if !s.yes {
-		fmt.Fprintf(text, "\nThe next call will run the job, even if it has just run.\n\nClear the record of %s? [y/N] ", job.QuotedKey)
+		fmt.Fprintf(text, "\nThe next call will run the job, even if it has just run, and the next scheduled run may then\n"+
+			"be skipped. To rerun the job, use \"redlock exec\" without -at-least or -every instead.\n\nClear the record of %s? [y/N] ", job.QuotedKey)
 		if !readConfirmation(ctx, stdin) {
 			return errNotFreed
 		}
