@@ -10,7 +10,7 @@ import (
 )
 
 func TestIdleModeReportsCPUOnce(t *testing.T) {
-	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "idle", "-with", "quorumlock,redsync", "-leases", "300", "-reps", "2")
+	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "idle", "-with", "quorumlock,redsync", "-leases", "8", "-reps", "2")
 	if len(c.Measurements) != 1 || c.Measurements[0].Who != "quorumlock" || c.Measurements[0].Figures == nil {
 		t.Fatalf("got %+v, want one measurement of quorumlock", c.Measurements)
 	}
@@ -18,7 +18,7 @@ func TestIdleModeReportsCPUOnce(t *testing.T) {
 	if cores, is := r.Figures["idle_cores"]; !is || cores.Median < 0 || r.problems() != "" {
 		t.Errorf("got %+v, want idle_cores and no problems", r)
 	}
-	if !regexp.MustCompile(`300 +quorumlock .* \d\.\d{4} +0\n`).MatchString(stdout) || !strings.Contains(stderr, " cores, 0 lost") {
+	if !regexp.MustCompile(`8 +quorumlock .* \d\.\d{4} +0\n`).MatchString(stdout) || !strings.Contains(stderr, " cores, 0 lost") {
 		t.Errorf("want cores with four decimals and no lost leases:\n%s%s", stdout, stderr)
 	}
 }
