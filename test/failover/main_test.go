@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/test/tools/command"
 )
 
 // testTimeout leaves room for the 30 seconds for which a stalled sentinel is
@@ -49,6 +50,9 @@ func scenario(t *testing.T) context.Context {
 }
 
 func testContext(t *testing.T) context.Context {
+	if !testing.Short() { // slow tests run redlock, whose first build must not count toward their limit
+		command.Check(t, command.ExitOK, "", "version")
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
