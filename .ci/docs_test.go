@@ -37,6 +37,20 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 	}
 }
 
+// Errors, help texts, alerts and doc comments link to pages by their URLs.
+func TestLinksFromCodeResolve(t *testing.T) {
+	const prefix = "quorumlock/blob/main/"
+	out, err := exec.Command("git", "-C", "..", "grep", "-ohE", prefix+`[a-zA-Z/]+\.md(#[a-z-]+)?`).Output()
+	if err != nil { // also if it finds none
+		t.Fatal(err)
+	}
+	for url := range strings.FieldsSeq(string(out)) {
+		if why := follow(t, "../README.md", strings.TrimPrefix(url, prefix)); why != "" {
+			t.Errorf("link to %s: %s", url, why)
+		}
+	}
+}
+
 // read returns the text of a file, given its path from the repository's root.
 func read(t *testing.T, name string) string {
 	t.Helper()
