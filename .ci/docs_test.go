@@ -103,7 +103,7 @@ func TestReferenceShowsTestedRecipes(t *testing.T) {
 
 // A command with another prefix or mode than the manual's programs would not exclude them.
 func TestManualUsesOnePrefixAndMode(t *testing.T) {
-	setsPrefix := regexp.MustCompile(`REDLOCK_PREFIX(=lock:\s|, value: "lock:")`)
+	setsPrefix := regexp.MustCompile(`REDLOCK_PREFIX(=lock:\s|(, value)?: "lock:")`)
 	command := regexp.MustCompile(`redlock,? exec,? `)
 	for _, page := range []string{"docs/jobs.md", "docs/production.md"} {
 		for i, block := range strings.Split(read(t, page), "```") {

@@ -69,7 +69,7 @@ func backUpNightly(ctx context.Context, locker *redlock.Locker, backup func(cont
 	for {
 		if hour := time.Now().UTC().Hour(); hour == 3 || hour == 4 {
 			err := jobs.Ensure(ctx, locker.WithMaxWait(9*time.Minute), "backup", 24*time.Hour, jobs.WithLimit(3*time.Hour, backup))
-			skipped := !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) // done, or running elsewhere
+			skipped := !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) // done, or still running elsewhere
 			if err != nil && !skipped {
 				slog.Error("backup", "err", err)
 			}
