@@ -82,12 +82,13 @@ test-stored: ## Check that the stored data of every format still opens
 
 test-all: test-faults test-matrix test-release ## Run test-faults, test-matrix and test-release
 
-# With the race detector, test/failover needs two cores to renew its leases in time. The packages of
-# the third command only compute, or scale some tests down under the race detector.
+# With the race detector, test/cluster and test/failover each need two cores to meet their timeouts,
+# and redlock can take over 30 minutes. The packages of the third command only compute, or scale some
+# tests down under the race detector.
 test-faults: ## Run all tests, including the slow ones, with the race detector and three images; search the large models
-	$(WITH) server images -- $(GOTEST) -race \
-		$(call except,./test/failover ./test/released ./test/linearizability ./redlock/internal/fencemodel) $(ARGS)
-	$(WITH) server -- $(GOTEST) -race ./test/failover $(ARGS)
+	$(WITH) server images -- $(GOTEST) -race -timeout=60m \
+		$(call except,./test/cluster ./test/failover ./test/released ./test/linearizability ./redlock/internal/fencemodel) $(ARGS)
+	$(WITH) server images -- $(GOTEST) -race -p=1 ./test/cluster ./test/failover $(ARGS)
 	$(WITH) server -- $(GOTEST) ./redlock ./test/sim ./test/linearizability ./fingerprint $(ARGS)
 	$(WITH) -- $(GOTEST) ./redlock/internal/fencemodel -model.deep $(ARGS)
 
