@@ -167,7 +167,7 @@ func TestDocumentedSchedules(t *testing.T) {
 	for i := range h.servers {
 		h.must(h.client(i).Do(t.Context(), acl...).Err())
 	}
-	commands := find("jobs.md", `redlock,? (exec,? .*) --,? /`)
+	commands := find("jobs.md", `redlock,? (exec,? -.*) --,? /`)
 	if len(commands) != 4 {
 		t.Fatalf("found %q, want 4 commands", commands)
 	}

@@ -33,8 +33,8 @@ func TestStoreWorksWithDocumentedACL(t *testing.T) {
 	}{
 		"server":                {},
 		"database":              {db: 1, extra: documented("other than 0, add `(.*?)`")},
-		"cluster":               {cluster: true, extra: documented("On a Cluster, add `(.*?)`")},
-		"cluster with ReadOnly": {cluster: true, readOnly: true, extra: documented("On a Cluster, add `(.*?)`")},
+		"cluster":               {cluster: true, extra: documented("On a Cluster, add\\s`(.*?)`")},
+		"cluster with ReadOnly": {cluster: true, readOnly: true, extra: documented("On a Cluster, add\\s`(.*?)`")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name != "server" {
