@@ -18,7 +18,7 @@ func TestIdleModeReportsCPUOnce(t *testing.T) {
 	if cores, is := r.Figures["idle_cores"]; !is || cores.Median < 0 || r.problems() != "" {
 		t.Errorf("got %+v, want idle_cores and no problems", r)
 	}
-	if !regexp.MustCompile(`8 +quorumlock .* \d\.\d{4} +0\n`).MatchString(stdout) || !strings.Contains(stderr, " cores, 0 lost") {
+	if !regexp.MustCompile(`8\.00 +quorumlock .* \d\.\d{4} +0\n`).MatchString(stdout) || !strings.Contains(stderr, " cores, 0 lost") {
 		t.Errorf("want cores with four decimals and no lost leases:\n%s%s", stdout, stderr)
 	}
 }
