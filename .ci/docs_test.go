@@ -73,7 +73,7 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 		"sellHandler": "test/postgres/txrecipes_test.go", "doWhileMoving": "test/failover/migration_test.go",
 		"routes": "examples/checkout/main.go", "createOrder": "examples/checkout/main.go",
 		"chargeNext": "test/postgres/txrecipes_test.go", "enqueueCharge": "test/postgres/txrecipes_test.go",
-		"TestWorkStopsWhenLockIsLost": "redlocktest/redlocktest_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
+		"TestWorkStopsWhenLockIsLost": "redlocktest/example_test.go", "updateStock": "test/postgres/fencedwrite_test.go",
 		"inFencedTx":   "test/postgres/fencedwrite_test.go",
 		"renderErrors": "examples/routers/ginorder_test.go", "placeOrder": "examples/routers/ginorder_test.go",
 		"mount": "test/postgres/txrecipes_test.go",

@@ -82,3 +82,19 @@ func ExampleNode_Flush() {
 		}
 	})
 }
+
+// This is the test in docs/locks.md.
+func TestWorkStopsWhenLockIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		locker := nodes.Locker(t, redlock.Config{KeyPrefix: "lock:"}) // closed when the test ends
+		err := locker.Do(t.Context(), "report", func(ctx context.Context, _ *redlock.Lease) error {
+			nodes.Lose("lock:report")
+			<-ctx.Done() // at the next renewal
+			return ctx.Err()
+		})
+		if !errors.Is(err, redlock.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	})
+}

@@ -1,12 +1,10 @@
 package redlocktest_test
 
 import (
-	"context"
 	"errors"
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/bubble"
@@ -140,20 +138,4 @@ func TestLockerFailsTestOnInvalidConfig(t *testing.T) {
 			t.Errorf("%d nodes, %+v: got %q, want %q", test.nodes, test.cfg, r.why, test.want)
 		}
 	}
-}
-
-// This is the test in docs/locks.md.
-func TestWorkStopsWhenLockIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := redlocktest.NewNodes(3)
-		locker := nodes.Locker(t, redlock.Config{KeyPrefix: "lock:"}) // closed when the test ends
-		err := locker.Do(t.Context(), "report", func(ctx context.Context, _ *redlock.Lease) error {
-			nodes.Lose("lock:report")
-			<-ctx.Done() // at the next renewal
-			return ctx.Err()
-		})
-		if !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("got %v, want ErrLost", err)
-		}
-	})
 }

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
 	miniserver "github.com/alicebob/miniredis/v2/server"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -93,7 +93,7 @@ func newLocker(t *testing.T, server *miniredis.Miniredis) *redlock.Locker {
 }
 
 func TestSecondLockerAcquiresAfterFastForward(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		server := miniredis.NewMiniRedis()
 		t.Cleanup(server.Close)
 		first, second := newLocker(t, server), newLocker(t, server)
