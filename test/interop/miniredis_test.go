@@ -78,7 +78,10 @@ func TestLocksShareScriptsOnMiniredis(t *testing.T) {
 
 // newLocker returns a Locker for a test. It uses no socket, so it also works in a synctest bubble.
 func newLocker(t *testing.T, server *miniredis.Miniredis) *redlock.Locker {
-	client := redis.NewClient(&redis.Options{Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() }})
+	client := redis.NewClient(&redis.Options{
+		Addr:   "127.0.0.1:0", // a Locker looks up a host name, which crashes Go's resolver in a second bubble
+		Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() },
+	})
 	locker, err := redlock.Open(client, redlock.Config{KeyPrefix: "lock:", BestEffort: true})
 	if err != nil {
 		t.Fatal(err)
