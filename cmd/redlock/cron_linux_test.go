@@ -57,8 +57,12 @@ func (h *host) checkHungJob(line, trap string, status int, outputs ...string) {
 		hung.check(status, output)
 	}
 	h.awaitState(pid, 'Z')
+	next := line + `sh -c 'echo ran >log'`
+	if !strings.Contains(line, "-E 0") {
+		next = "(" + next + ") || [ $? = 75 ]" // the status of a skip
+	}
 	poll.Until(h, "a run on another host", func() bool {
-		h.check("("+line+`sh -c 'echo ran >log') || [ $? = 75 ]`, 0, "")
+		h.check(next, 0, "")
 		return h.read("log") != ""
 	})
 }

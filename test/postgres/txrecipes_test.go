@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// The functions before the first test are the recipes of docs/http.md and docs/stores.md.
+// The functions before the first test follow docs/http.md and docs/stores.md, which print some of them.
 
 func mount(mux *http.ServeMux, prefix string, protect func(http.Handler) http.Handler, router http.Handler) {
 	mux.Handle(prefix+"/", protect(http.StripPrefix(prefix, router)))
