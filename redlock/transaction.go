@@ -9,6 +9,10 @@ import (
 // A transactional guard commits after its operation has returned. A lock that the operation
 // releases is therefore free before the commit, and its next holder reads stale data. No Locker
 // is exempt from the two checks: neither BestEffort nor a fencing token shows that the data is safe.
+//
+// Both checks miss a lock with a detached context, if it comes from Acquire or the transaction is
+// fetched without Do's context. Updates can then be lost. A lease's context counts as detached, and
+// so does a type with its own Done, unless it sets txscope.ParentKey.
 const (
 	lockedInTx = txscope.HoldMistake("asked for a lock that would end before its transaction commits: call pgstore.Hold instead; " +
 		"if the lock protects no data of the transaction, pass context.WithoutCancel(ctx), and limit the wait with WithMaxWait")

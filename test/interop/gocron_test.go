@@ -24,7 +24,8 @@ import (
 var _ gocron.Elector = (*jobs.Elector)(nil)
 
 // schedule is a recipe that runs job every minute on the leader. Call it as
-// schedule(ctx, locker, jobs.WithLimit(10*time.Minute, job)).
+// schedule(ctx, locker, jobs.WithLimit(10*time.Minute, job)). A job that fails or times out does
+// not end the term, so no other host takes over.
 //
 // gocron.WithDistributedElector accepts an Elector too, but skips jobs silently in an outage.
 func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Context, *redlock.Lease) error) error {
