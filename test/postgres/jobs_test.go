@@ -17,7 +17,7 @@ import (
 // payInterest is the recipe in docs/jobs.md.
 func payInterest(ctx context.Context, db *sql.DB, day string) error {
 	guard, err := pgstore.NewTxGuard(ctx, db, pgstore.TxConfig{
-		ExecTimeout: time.Hour,           // a paused host can block its day for twice as long
+		ExecTimeout: time.Hour,           // a paused host can block retries for two hours
 		Retention:   90 * 24 * time.Hour, // an older day could be paid again
 	})
 	if err != nil {
