@@ -22,7 +22,7 @@ jobs:
     name: ${{ matrix.stage }}
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:
