@@ -18,11 +18,8 @@ import (
 // snippets use it too, so changing a path here hides that their programs have broken.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "os": "os", "slog": "log/slog", "sql": "database/sql",
-	"fnv": "hash/fnv", "sha256": "crypto/sha256", "strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
-	"miniredis":   "github.com/alicebob/miniredis/v2",
+	"strconv": "strconv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"gin":         "github.com/gin-gonic/gin",
-	"gocron":      "github.com/go-co-op/gocron/v2",
-	"redsync":     "github.com/go-redsync/redsync/v4",
 	"pgx":         "github.com/jackc/pgx/v5",
 	"sqlx":        "github.com/jmoiron/sqlx",
 	"redis":       "github.com/redis/go-redis/v9",
@@ -33,7 +30,6 @@ var packages = map[string]string{
 	"tracelog":    "github.com/quorumlock/quorumlock/tracelog",
 	"idempotency": "github.com/quorumlock/quorumlock/idempotency",
 	"pgstore":     "github.com/quorumlock/quorumlock/idempotency/pgstore",
-	"redisstore":  "github.com/quorumlock/quorumlock/idempotency/redisstore",
 	"jobs":        "github.com/quorumlock/quorumlock/redlock/jobs",
 	"redlock":     "github.com/quorumlock/quorumlock/redlock",
 	"redlocktest": "github.com/quorumlock/quorumlock/redlocktest",

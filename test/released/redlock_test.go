@@ -148,6 +148,9 @@ func testExecPrefix(t *testing.T, r executable) {
 	// The flag overrides REDLOCK_PREFIX, even if it is empty.
 	r.check(t, 0, "exec -durable -wait 1m -prefix q: job -- true")
 	r.check(t, 0, "exec -durable -wait 1m -prefix= job -- true")
+	// A key may repeat the prefix only with -prefix=TEXT.
+	r.check(t, 2, "exec -durable p:job -- sh -c", mustNotRun)
+	r.check(t, 0, "exec -durable -wait 1m -prefix=p: p:job -- true")
 
 	const show = `echo "$REDLOCK_KEY $REDLOCK_PREFIX"`
 	if got, want := r.check(t, 0, "exec -durable -wait 1m other -- sh -c", show), "other p:\n"; got != want {
