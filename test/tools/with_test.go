@@ -14,7 +14,8 @@ import (
 var fakes = map[string]string{
 	"bash": `[ "$2" = "$SOURCE" ] || exit 1
 case $4 in */) mkdir -p "$4bin"; printf '#!/bin/sh\necho from %s\n' "$2" >"$4bin/redis-server"; chmod +x "$4bin/redis-server";; esac`,
-	"docker": `[ "$1" = info ] || [ "$1 $SOURCE" = "pull docker" ]`,
+	"docker": `[ -z "$HUNG" ] || exec /bin/sleep 600; [ "$1" = info ] || [ "$1 $SOURCE" = "pull docker" ]`,
+	"sleep":  `[ -n "$HUNG" ] || exec /bin/sleep "$1"`,
 	"go":     `exit 1`,
 	"tests": `echo "tests got [$*] [$QUORUMLOCK_IMAGES] [$(redis-server 2>/dev/null)]"
 cat >"$GOTESTSUM_JSONFILE" <<'END'
@@ -57,6 +58,7 @@ func TestWithObtainsOrNamesPrerequisites(t *testing.T) {
 		{"c", "", "server -- tests", true, "PATH\"\nmissing a Redis server: install redis-server or valkey-server"},
 		{"c", "CI=true", "server -- tests", false, "CI is true"},
 		{"c", "CI=true", "image -- tests", false, "missing a Redis image"},
+		{"c", "SOURCE=docker HUNG=yes", "server image -- tests", true, "valkey-server\nmissing Docker: its daemon has not replied for 30 s"},
 		{"c", "CI=true QUORUMLOCK_IMAGES=mine", "images -- tests", true, "[mine]"},
 		{"c", "", "valkey -- false", true, "missing valkey"},
 		{"c", "CI=true", "valkey -- tests", false, "missing valkey"},

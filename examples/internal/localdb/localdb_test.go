@@ -38,7 +38,7 @@ func TestDatabaseInDocker(t *testing.T) {
 		t.Skip("slow")
 	}
 	pgproc.Require(t) // the image is built from the local installation
-	proc.Require(t, "Docker", exec.CommandContext(t.Context(), "docker", "info").Run())
+	proc.Require(t, "Docker", exec.CommandContext(t.Context(), "timeout", "30", "docker", "info").Run())
 	const name = "quorumlock-test/orders-postgres"
 	if out, err := exec.CommandContext(t.Context(), "sh", "-c", fromHost, "sh", name).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
