@@ -61,7 +61,7 @@ func TestWithObtainsOrNamesPrerequisites(t *testing.T) {
 		{"c", "SOURCE=docker HUNG=yes", "server image -- tests", true, "valkey-server\nmissing Docker: its daemon has not replied for 30 s"},
 		{"c", "CI=true QUORUMLOCK_IMAGES=mine", "images -- tests", true, "[mine]"},
 		{"c", "", "valkey -- false", true, "missing valkey"},
-		{"c", "CI=true", "valkey -- tests", false, "missing valkey"},
+		{"c", "CI=true", "redis-6.0 -- tests", false, "missing redis-6.0: it comes from Debian 11, whose support has ended"},
 		{"c", "CI=true", "-- true", false, "missing tests: none ran"},
 		{"c", "", "-- tests -race -v", true, "install a C compiler\ntests got [-v]"},
 	} {
