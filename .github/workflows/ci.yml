@@ -45,7 +45,7 @@ jobs:
       #   /var/lib/docker   is a volume because overlayfs cannot be stacked on itself
       #   cp                makes root the owner of the clone, as git requires
       #
-      # The image has the oldest supported Go. The matrix stage also downloads the newest.
+      # The image has the oldest supported Go. The stages matrix and package also download the stable one.
       - name: bash .ci/run ${{ matrix.stage }}
         env:
           STAGE: ${{ matrix.stage }}
@@ -79,7 +79,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26" # go.mod would select 1.26.0, without the security fixes
+          go-version: stable # as for releases; older versions lose their security fixes
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run vuln

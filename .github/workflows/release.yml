@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26"
+          go-version: stable # go.mod names the oldest Go, which may lack security fixes
           check-latest: true
           cache: false # build releases only from verified sources
       - run: sudo apt-get update && sudo apt-get install --yes redis-server unzip
