@@ -73,7 +73,7 @@ func skipQuarantine(t *testing.T, ctx context.Context, all []*nodes.Node) {
 	t.Helper()
 	var voters []redlock.Node
 	for _, n := range all {
-		voters = append(voters, redlock.Redis(&redis.Options{Addr: n.Addr()}))
+		voters = append(voters, redlock.Redis(&redis.Options{Addr: n.Addr(), DialTimeout: waitTimeout}))
 	}
 	if err := redlock.InitUnused(ctx, voters, redlock.Config{}); err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func startMasters(t *testing.T, ttl time.Duration) *masters {
 	for range 3 {
 		server := redisproc.StartForTest(t, redisproc.Options{})
 		m.servers = append(m.servers, server)
-		m.Addrs = append(m.Addrs, server.Addr())
+		m.Addrs = append(m.Addrs, "redis://"+server.Addr()+"?dial_timeout=1m")
 	}
 	nodes, err := redlock.ParseNodes(m.Addrs...)
 	must(t, err)

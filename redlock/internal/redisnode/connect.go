@@ -13,6 +13,17 @@ import (
 // and for each further one. It applies if redis.Options.DialTimeout is not positive.
 const DialTimeout = time.Second
 
+// DialTimeoutOf returns the DialTimeout of n, or zero if n was not created by this package.
+func DialTimeoutOf(n node.Node) time.Duration {
+	// Naming *redisNode here would link go-redis into programs without Redis nodes.
+	if r, ok := n.(interface{ dialTimeout() time.Duration }); ok {
+		return r.dialTimeout()
+	}
+	return 0
+}
+
+func (n *redisNode) dialTimeout() time.Duration { return n.opts.DialTimeout }
+
 // Connect implements [node.Node]. It fails once no server has replied for n.opts.DialTimeout, or
 // after that time plus limit in total.
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {

@@ -72,7 +72,7 @@ func TestInitNeedsEveryNode(t *testing.T) {
 			case "error reply":
 				servers[2].Do("acl", "setuser", "default", "-eval")
 			}
-			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(p.Addr())), long)
+			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeWaiting(5*time.Second, p.Addr())), long)
 			wantError(t, err, "redlock: init: "+p.Addr())
 			wantEmpty(t, servers...)
 		})
@@ -204,13 +204,6 @@ func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
 	}
 }
 
-// A patientNode never times out while it waits for a reply.
-type patientNode struct{ node.Node }
-
-func (n patientNode) Connect(ctx context.Context, _ time.Duration) (node.Conn, error) {
-	return n.Node.Connect(ctx, time.Hour)
-}
-
 func TestInitStopsWhenCanceled(t *testing.T) {
 	parallel(t)
 	for name, blocks := range map[string]func(redisproc.Request) bool{
@@ -238,7 +231,7 @@ func TestInitStopsWhenCanceled(t *testing.T) {
 			}
 			result := make(chan error, 1)
 			go func() {
-				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), patientNode{nodeAt(p.Addr())}}, long)
+				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), nodeWaiting(time.Hour, p.Addr())}, long)
 			}()
 			poll.UntilWithBackoff(t, "Init to return", func() bool { return len(result) > 0 })
 			if err := <-result; !errors.Is(err, context.Canceled) {

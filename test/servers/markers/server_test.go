@@ -224,8 +224,10 @@ func relay(ctx context.Context, client net.Conn, s, other *server) {
 	}
 }
 
-func nodeAt(addr string) redlock.Node {
-	return redlock.Redis(&redis.Options{Addr: addr, DialTimeout: patience})
+func nodeAt(addr string) redlock.Node { return nodeWaiting(patience, addr) }
+
+func nodeWaiting(dialTimeout time.Duration, addr string) redlock.Node {
+	return redlock.Redis(&redis.Options{Addr: addr, DialTimeout: dialTimeout})
 }
 
 func nodesOf(servers ...*server) (nodes []redlock.Node) {

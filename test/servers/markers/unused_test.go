@@ -26,6 +26,8 @@ func TestInitUnusedLetsNodeVoteAtOnce(t *testing.T) {
 		use func(*testing.T, *server)
 	}{
 		"long uptime": {withTTL(shortestTTL), func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
+		// Init waits 5 s for a reply, unless DialTimeout is longer.
+		"stalled": {long, func(_ *testing.T, s *server) { s.Do("client", "pause", 5500) }},
 		"restart with data": {long, func(t *testing.T, s *server) {
 			initUnused(t, long, s)
 			s.restart(redisproc.Keep)
