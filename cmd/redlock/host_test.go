@@ -6,11 +6,9 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -26,18 +24,6 @@ import (
 
 // hang is the time after which a process or a wait is considered hung.
 const hang = 90 * time.Second
-
-// restoreSignals keeps children from inheriting ignored signals, as they would if the
-// tests ran under nohup or in a command substitution. A caught signal is reset by exec.
-var restoreSignals = sync.OnceFunc(func() {
-	discard := make(chan os.Signal, 1)
-	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
-		if signal.Ignored(sig) {
-			signal.Notify(discard, sig)
-		}
-	}
-	signal.Notify(discard, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU) // Ignored does not report these
-})
 
 // A host is a directory and an environment in which shell scripts can run redlock
 // against three servers.
@@ -59,7 +45,7 @@ func newHost(t *testing.T, prefixes ...string) *host {
 // newUnusedHost is like newHost, but leaves the servers without markers.
 func newUnusedHost(t *testing.T, o redisproc.Options) *host {
 	t.Parallel()
-	restoreSignals()
+	proc.RestoreSignals()
 	h := &host{T: t, dir: t.TempDir()}
 	var addrs []string
 	for range 3 {

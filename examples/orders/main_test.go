@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // TestMain runs the test binary as the orders command if ORDERS_MAIN is set.
@@ -37,6 +38,7 @@ func orders(t *testing.T, args ...string) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
+	proc.RestoreSignals()
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Env = append(os.Environ(), "ORDERS_MAIN=1", "DATABASE_URL=")
 	return cmd

@@ -46,7 +46,7 @@ func TestBenchKeepsExitStatuses(t *testing.T) {
 		t.Skip("slow")
 	}
 	redisproc.RequireStrict(t)
-	r := newExecutable(t, build(t, benchDir))
+	r := newExecutable(build(t, benchDir))
 	t.Run("run and compare", func(t *testing.T) {
 		for _, line := range []string{"run -n 20 -c 2 -ttl 30s", "compare -quick -modes uncontended -with quorumlock -c 1 -d 2s"} {
 			r.check(t, 0, line)

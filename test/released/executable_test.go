@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/poll"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // An executable runs one of the programs, with its nodes in REDLOCK_NODES and its prefix
@@ -25,11 +25,8 @@ type executable struct {
 }
 
 // newExecutable returns an executable without nodes.
-func newExecutable(t *testing.T, program string) executable {
-	if signal.Ignored(os.Interrupt) { // as in a background job; the commands would inherit that
-		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
-		t.Cleanup(func() { signal.Ignore(os.Interrupt) })
-	}
+func newExecutable(program string) executable {
+	proc.RestoreSignals()
 	return executable{program: program}
 }
 

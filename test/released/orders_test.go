@@ -23,7 +23,7 @@ func TestOrdersIsCompatible(t *testing.T) {
 	}
 	program := build(t, "../../examples/orders")
 	t.Run("exit statuses", func(t *testing.T) {
-		r := newExecutable(t, program)
+		r := newExecutable(program)
 		r.check(t, 0, "version")
 		r.check(t, 2, "unknown")
 		for _, command := range []string{"check", "drill"} {

@@ -29,7 +29,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 	if program == "" {
 		program = build(t, "../../cmd/redlock")
 	}
-	r := newExecutable(t, program)
+	r := newExecutable(program)
 	t.Run("flags", func(t *testing.T) {
 		for _, line := range readLines(t, "redlock/flags.txt") {
 			r.check(t, 0, line)

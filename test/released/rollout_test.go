@@ -21,8 +21,8 @@ func buildVersions(t *testing.T) (current, released executable) {
 		t.Skip("slow")
 	}
 	redisproc.Require(t)
-	return newExecutable(t, build(t, "../../cmd/redlock")),
-		newExecutable(t, build(t, filepath.Join(past.Checkout(t), "cmd/redlock"), "GOWORK=off"))
+	return newExecutable(build(t, "../../cmd/redlock")),
+		newExecutable(build(t, filepath.Join(past.Checkout(t), "cmd/redlock"), "GOWORK=off"))
 }
 
 // One version holds a lock when the other first uses the nodes, which nobody has prepared.

@@ -11,6 +11,9 @@ import (
 // SetProcessGroup does nothing on this system.
 func SetProcessGroup(*exec.Cmd) {}
 
+// RestoreSignals does nothing on this system.
+func RestoreSignals() {}
+
 // Stop returns [errors.ErrUnsupported] on this system.
 func Stop(*os.Process) error { return errors.ErrUnsupported }
 

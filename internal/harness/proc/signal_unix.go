@@ -5,6 +5,7 @@ package proc
 import (
 	"os"
 	"os/exec"
+	"os/signal"
 	"syscall"
 )
 
@@ -15,6 +16,18 @@ func SetProcessGroup(cmd *exec.Cmd) {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)
 	}
 	cmd.SysProcAttr.Setpgid = true
+}
+
+// RestoreSignals keeps later children from inheriting ignored signals, as they would under nohup,
+// in a background job or in a command substitution. A caught signal is reset by exec.
+func RestoreSignals() {
+	discard := make(chan os.Signal, 1)
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(sig) {
+			signal.Notify(discard, sig)
+		}
+	}
+	signal.Notify(discard, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU) // Ignored does not report these
 }
 
 // Stop sends SIGSTOP to p. See also [Process.WaitStopped].
