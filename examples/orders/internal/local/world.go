@@ -54,7 +54,8 @@ func New(ctx context.Context, dsn string) (*World, error) {
 // SkipQuarantine lets the shop use the lock nodes at urls at once. The caller must have just
 // created them: on servers that have lost a lock, this would allow a second holder.
 func SkipQuarantine(ctx context.Context, urls string) error {
-	nodes, err := redlock.ParseNodes(urls)
+	const query = "?dial_timeout=1m" // allows for a busy machine
+	nodes, err := redlock.ParseNodes(strings.ReplaceAll(urls, ",", query+",") + query)
 	if err != nil {
 		return err
 	}
