@@ -49,7 +49,7 @@ func startProcess(t *testing.T, s client.Settings, servers []string) *process {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), client.Variable+"="+string(text))
+	cmd.Env = append(os.Environ(), client.Variable+"="+string(text), "GORACE=atexit_sleep_ms=0 halt_on_error=1")
 	cmd.Stdout, cmd.Stderr = &p.out, &p.err
 	if p.child, err = proc.Start(cmd, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
