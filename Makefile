@@ -32,13 +32,18 @@ test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(s
 test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
 test test-rest test-stored stress lint commands: export CGO_ENABLED ?= $(if $(filter -race,$(ARGS)),1,0)
 
+faults-% deep-%: export GOGC ?= 400
+faults-% deep-%: export GORACE ?= atexit_sleep_ms=0
+
 WITH = sh test/tools/with
+EACH = MAKE='$(MAKE)' sh test/tools/each
 FORMAT = $(if $(filter -v,$(ARGS)),standard-verbose,pkgname)
 
 # -vet=off leaves vet to make lint. -count=1 disables the cache, because results depend on the
 # servers. -skip keeps a bug in another lock library from failing this project's tests.
 GOTEST = go run gotest.tools/gotestsum --format=$(FORMAT) --format-hide-empty-pkg --hide-summary=skipped -- \
-	-vet=off -count=1 -timeout=30m -skip='^TestEveryLockLocks$$/^(redsync|redislock|rueidislock)$$'
+	-vet=off -count=1 -timeout=30m -skip='$(PEERS)'
+PEERS = ^TestEveryLockLocks$$/^(redsync|redislock|rueidislock)$$
 
 # Most packages wait for servers, so test at least four at once.
 PARALLEL = -p=$(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n > 4 ? n : 4)))
@@ -53,6 +58,21 @@ MAIN = ./redlock ./test/cluster ./test/postgres ./cmd/redlock ./test/failover ./
 SLOW = ./examples/databases ./examples/orders/timeouts $(addprefix ./examples/orders/internal/,drill measure page) \
 	./internal/harness/redisproc ./test/postgres/browser ./test/linearizability
 
+# With the race detector, these packages each need two cores to meet their timeouts.
+ALONE = ./test/cluster ./test/failover ./examples/orders/internal/drill
+
+# The packages that take longest with the race detector. They start first.
+LONG = ./redlock ./test/postgres ./cmd/redlock-bench ./cmd/redlock ./examples/orders/internal/page ./test/postgres/browser
+
+# The simulator and the model checker. Only test-deep runs their long seed ranges and large models.
+MODELS = ./test/sim ./redlock/internal/fencemodel
+
+# The tests that only test-deep runs in full: Wine, the scenarios' repetition in containers, and that on five shards.
+DEEP = ^TestExecOnWindows$$|^Test(Containers|Compose)$$|^TestNemesis$$/^(containers|compose)$$|^TestShardsLockThroughFaults$$/^5_shards
+
+# The slow tests that skip with "slow: only computes". The race detector would make them up to ten times slower.
+COMPUTING = $$(sh test/tools/computing names)
+
 # The packages that talk to a server. Of the second list, the matrix runs only the quick tests.
 MATRIX = ./redlock/... ./test/failover ./test/servers/markers ./fence ./httpguard ./idempotency/redisstore ./internal/harness/...
 MATRIX_SHORT = ./cmd/redlock ./cmd/internal/admin ./test/sim
@@ -60,7 +80,7 @@ MATRIX_SHORT = ./cmd/redlock ./cmd/internal/admin ./test/sim
 # except lists all packages but the given ones. -e keeps a broken one, so that go test reports it.
 except = $$(go list -e -find work | grep -vxF "$$(go list -e -find $(1))")
 
-.PHONY: help test test-rest test-race test-stored test-all test-faults test-matrix test-release stress
+.PHONY: help test test-rest test-race test-stored test-all test-faults test-deep test-matrix test-release stress
 .PHONY: images bench soak mutants tidy lint imports commands
 .NOTPARALLEL:
 
@@ -80,22 +100,56 @@ test-race: ## Run the lock's quick tests with the race detector
 test-stored: ## Check that the stored data of every format still opens
 	$(WITH) server -- $(GOTEST) ./test/released -run Stored $(ARGS)
 
-test-all: test-faults test-matrix test-release ## Run test-faults, test-matrix and test-release
+test-all: ## Run test-faults, test-deep, test-matrix and test-release
+	@$(EACH) test-faults test-deep test-matrix test-release
 
-# With the race detector, test/cluster and test/failover each need two cores to meet their timeouts,
-# and redlock can take over 30 minutes. The packages of the third command only compute, or scale some
-# tests down under the race detector.
-test-faults: ## Run all tests, including the slow ones, with the race detector and three images; search the large models
-	$(WITH) server images -- $(GOTEST) -race -timeout=60m \
-		$(call except,./test/cluster ./test/failover ./test/released ./test/linearizability ./redlock/internal/fencemodel) $(ARGS)
-	$(WITH) server images -- $(GOTEST) -race -p=1 ./test/cluster ./test/failover $(ARGS)
-	$(WITH) server -- $(GOTEST) ./redlock ./test/sim ./test/linearizability ./fingerprint $(ARGS)
-	$(WITH) -- $(GOTEST) ./redlock/internal/fencemodel -model.deep $(ARGS)
+# The tests on real servers leave time for those that do not depend on the machine's speed.
+test-faults: ## Run the quick and slow tests of all packages, most of them with the race detector
+	@$(EACH) -idle 'faults-computing faults-models' faults-alone faults-containers faults-together
 
-test-matrix: test-on-redis-6.0 test-on-redis-8.0 test-on-valkey ## Run the tests that talk to a server on Redis 6.0, Redis 8.0 and Valkey
+faults-alone:
+	$(WITH) server -- $(GOTEST) -race -p=1 -skip='$(DEEP)' $(ALONE) $(ARGS)
+
+# The scenarios with the faults that are particular to containers.
+faults-containers:
+	$(WITH) server image -- $(GOTEST) -race -run='^Test(Containers|Compose)$$/^two_masters_are_(killed|taken_off)' ./test/cluster $(ARGS)
+
+faults-together:
+	$(WITH) server -- $(GOTEST) -race $(PARALLEL) -skip='$(PEERS)|$(DEEP)|'"$(COMPUTING)" $(LONG) \
+		$(call except,$(LONG) $(ALONE) $(MODELS) ./test/linearizability ./test/released) $(ARGS)
+
+faults-computing:
+	$(WITH) -- $(GOTEST) -timeout=60m -run="$(COMPUTING)" $$(sh test/tools/computing packages) $(ARGS)
+
+faults-models:
+	$(WITH) server -- $(GOTEST) -timeout=60m -short -race $(MODELS) $(ARGS)
+
+test-deep: ## Run long seed ranges, the large models, Wine and the scenarios on three images
+	@$(EACH) -idle 'deep-seeds deep-models' deep-servers deep-rounds deep-sizes
+
+deep-servers:
+	$(WITH) server images -- $(GOTEST) -race -p=1 -run='$(DEEP)' ./test/cluster ./test/failover ./cmd/redlock $(ARGS)
+
+deep-rounds:
+	FENCE_ROUNDS=200 $(WITH) server -- $(GOTEST) -race -run='^TestFencingTokensIncreaseAcross(Partitions|NodeWipes)$$' ./redlock $(ARGS)
+
+# These tests scale down under the race detector.
+deep-sizes:
+	$(WITH) server -- $(GOTEST) -run='^Test(DoAllBoundsConcurrency|AwaitedLeasesSurviveMinorityFailure)$$' ./redlock $(ARGS)
+
+deep-seeds:
+	$(WITH) server -- $(GOTEST) -timeout=60m ./test/sim ./test/linearizability $(ARGS)
+
+deep-models:
+	$(WITH) -- $(GOTEST) -timeout=60m ./redlock/internal/fencemodel -model.deep $(ARGS)
+
+test-matrix: ## Run the tests that talk to a server on Redis 6.0, Redis 8.0 and Valkey
+	@$(EACH) $(foreach server,redis-6.0 redis-8.0 valkey,test-on-$(server) test-short-on-$(server))
 
 test-on-%:
-	$(WITH) $* -- $(GOTEST) $(PARALLEL) $(MATRIX) $(ARGS)
+	$(WITH) $* -- $(GOTEST) $(PARALLEL) -skip="$(COMPUTING)" $(MATRIX) $(ARGS)
+
+test-short-on-%:
 	$(WITH) $* -- $(GOTEST) -short $(PARALLEL) $(MATRIX_SHORT) $(ARGS)
 
 test-release: ## Test compatibility with earlier releases

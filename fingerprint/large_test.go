@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"math"
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
 
@@ -215,10 +213,7 @@ func largeResult(t *testing.T, text []byte) string {
 // them, so do not regenerate them.
 func TestLargeDocumentsKeepTheirFingerprints(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("slow under the race detector, and not concurrent")
+		t.Skip("slow: only computes")
 	}
 	want := map[string]string{
 		"wide sorted":                 "d3be9fe9a09afee4 7b394c13bd898bf0 1bd10dcaa80e4748",

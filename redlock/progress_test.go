@@ -323,7 +323,7 @@ func (s scenario) check(t testing.TB, got float64) {
 
 func TestProgress(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	const often = 1500 * time.Microsecond // the oldest call has less than a round trip left
 	var calls atomic.Int64

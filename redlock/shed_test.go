@@ -93,7 +93,7 @@ func TestSlowNodeMissesAcquiresAfterThirdOfTTL(t *testing.T) {
 // The node misses a third of the renewals, but must not miss those of one lease repeatedly.
 func TestSlowNodeKeepsKeysOfRenewedLeases(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	withCustomThird(t, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
 		const n = 6000
@@ -167,7 +167,7 @@ func TestSlowNodeFreesKeyThatWaitersHaveLeft(t *testing.T) {
 // A dropped call would cost Release the node's vote, and so hide a lost lease.
 func TestBurstLosesNoCall(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	for _, n := range []int{1, 3} {
 		bubble.Test(t, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 // A process that passes the gate during another's yield is not noticed there.
 func TestSlotsReachProcessWithOneCaller(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	bubble.Test(t, func(t *testing.T) {
 		const rtt, hold = 250 * time.Microsecond, 20 * time.Millisecond

@@ -210,16 +210,12 @@ func (s *loadedSet) wantRecovery() {
 
 func TestSlowNodeKeepsQuorumAfterAnotherDies(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
-	}
-	slowFor := 30 * time.Second
-	if raceEnabled() {
-		slowFor = 5 * time.Second
+		t.Skip("slow: only computes")
 	}
 	for _, load := range workloads {
 		t.Run(load.name, func(t *testing.T) {
 			runLoad(t, load, 1, 200*time.Millisecond, false, func(s *loadedSet) {
-				time.Sleep(slowFor)
+				time.Sleep(30 * time.Second)
 				s.wantRecovery()
 			})
 		})
@@ -249,8 +245,8 @@ func (s *loadedSet) wantBoundedQueue(period time.Duration) {
 }
 
 func TestSlowNodeKeepsQueueBounded(t *testing.T) {
-	if testing.Short() || raceEnabled() {
-		t.Skip("slow")
+	if testing.Short() {
+		t.Skip("slow: only computes")
 	}
 	for _, load := range workloads {
 		t.Run(load.name, func(t *testing.T) {

@@ -52,7 +52,7 @@ func TestWaitingWakeUp(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,hold=%v", test.nodes, test.hold), func(t *testing.T) {
 			if testing.Short() && test.hold > time.Second {
-				t.Skip("slow")
+				t.Skip("slow: only computes")
 			}
 			got := medians(t, func(d *memDeployment) []float64 {
 				d.mem = d.mem[:test.nodes]
@@ -164,7 +164,7 @@ func TestWaitingKeepsKeyInUse(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if testing.Short() && !test.quick {
-				t.Skip("slow")
+				t.Skip("slow: only computes")
 			}
 			const format = "in use %.2f, longest wait %.0f ms, least share %.2f, %.0f operations per turn"
 			got := medians(t, test.run)

@@ -6,7 +6,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "23 5 * * 1" # only vuln: advisories appear without a commit
+    - cron: "23 5 * * 1" # only deep, and vuln: advisories appear without a commit
   workflow_dispatch:
 
 permissions:
@@ -20,15 +20,17 @@ concurrency:
 jobs:
   debian:
     name: ${{ matrix.stage }}
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        stage: [gate, stress, faults, matrix, mutants, release, package]
-        exclude:
-          - stage: ${{ github.event_name != 'pull_request' && 'stress' || '' }} # it needs a base
+        # stress needs a base. deep runs weekly, and when the workflow is started by hand.
+        stage: >-
+          ${{ fromJSON(github.event_name == 'schedule' && '["deep"]'
+          || github.event_name == 'workflow_dispatch' && '["gate", "faults", "deep", "matrix", "mutants", "release", "package"]'
+          || github.event_name == 'pull_request' && '["gate", "stress", "faults", "matrix", "mutants", "release", "package"]'
+          || '["gate", "faults", "matrix", "mutants", "release", "package"]') }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

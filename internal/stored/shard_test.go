@@ -59,7 +59,7 @@ func TestShardsHaveDifferentMastersInEvenSplits(t *testing.T) {
 // If two slots moved at once, both would be quarantined.
 func TestRebalanceMovesAtMostOneShard(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for start := 3; start <= 10; start++ {

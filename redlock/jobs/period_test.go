@@ -24,7 +24,7 @@ func (c cluster) ensureOnNewHost(t *testing.T, job work) error {
 
 func TestEnsureSucceedsOnEveryDay(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	for name, interval := range map[string]time.Duration{"every ten minutes": 10 * time.Minute, "daily": day} {
 		t.Run(name, func(t *testing.T) {
@@ -85,7 +85,7 @@ func backUpNightly(ctx context.Context, locker *redlock.Locker, backup func(cont
 // On the second night, a deployment interrupts the run.
 func TestNightlyRecipeSucceedsOnceInEachWindow(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	bubble.Test(t, func(t *testing.T) {
 		c, midnight := newCluster(1), time.Now() // a bubble starts at midnight UTC

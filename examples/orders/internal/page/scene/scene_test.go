@@ -98,7 +98,7 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 
 func TestLabelsDoNotOverlap(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: only computes")
 	}
 	for seed := range uint64(200) {
 		s := random(rand.New(rand.NewPCG(seed, 2)))
