@@ -131,7 +131,7 @@ deep-servers:
 	$(WITH) server images -- $(GOTEST) -race -p=1 -run='$(DEEP)' ./test/cluster ./test/failover ./cmd/redlock $(ARGS)
 
 deep-rounds:
-	FENCE_ROUNDS=200 $(WITH) server -- $(GOTEST) -race -run='^TestFencingTokensIncreaseAcross(Partitions|NodeWipes)$$' ./redlock $(ARGS)
+	$(WITH) server -- $(GOTEST) -race -run='^TestFencingTokensIncreaseAcross(Partitions|NodeWipes)$$' ./redlock -fence.rounds=200 $(ARGS)
 
 # These tests scale down under the race detector.
 deep-sizes:
