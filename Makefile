@@ -105,7 +105,7 @@ test-all: ## Run test-faults, test-deep, test-matrix and test-release
 
 # The tests on real servers leave time for those that do not depend on the machine's speed.
 test-faults: ## Run the quick and slow tests of all packages, most of them with the race detector
-	@$(EACH) -idle 'faults-computing faults-models' faults-alone faults-containers faults-together
+	@$(EACH) -idle 'faults-computing faults-models faults-checkers' faults-alone faults-containers faults-together
 
 faults-alone:
 	$(WITH) server -- $(GOTEST) -race -p=1 -skip='$(DEEP)' $(ALONE) $(ARGS)
@@ -124,6 +124,9 @@ faults-computing:
 faults-models:
 	$(WITH) server -- $(GOTEST) -timeout=60m -short -race $(MODELS) $(ARGS)
 
+faults-checkers:
+	$(WITH) -- $(GOTEST) ./test/linearizability $(ARGS)
+
 test-deep: ## Run long seed ranges, the large models, Wine and the scenarios on three images
 	@$(EACH) -idle 'deep-seeds deep-models' deep-servers deep-rounds deep-sizes
 
@@ -138,7 +141,7 @@ deep-sizes:
 	$(WITH) server -- $(GOTEST) -run='^Test(DoAllBoundsConcurrency|AwaitedLeasesSurviveMinorityFailure)$$' ./redlock $(ARGS)
 
 deep-seeds:
-	$(WITH) server -- $(GOTEST) -timeout=60m ./test/sim ./test/linearizability $(ARGS)
+	$(WITH) server -- $(GOTEST) -timeout=60m ./test/sim $(ARGS)
 
 deep-models:
 	$(WITH) -- $(GOTEST) -timeout=60m ./redlock/internal/fencemodel -model.deep $(ARGS)

@@ -17,11 +17,13 @@ case $4 in */) mkdir -p "$4bin"; printf '#!/bin/sh\necho from %s\n' "$2" >"$4bin
 	"docker": `[ -z "$HUNG" ] || exec /bin/sleep 600; [ "$1" = info ] || [ "$1 $SOURCE" = "pull docker" ]`,
 	"sleep":  `[ -n "$HUNG" ] || exec /bin/sleep "$1"`,
 	"go":     `exit 1`,
+	"make":   `[ "$2" = good ] || STATUS=1 /bin/sh with -- tests`,
 	"tests": `echo "tests got [$*] [$QUORUMLOCK_IMAGES] [$(redis-server 2>/dev/null)]"
 cat >"$GOTESTSUM_JSONFILE" <<'END'
 {"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:1: no wine: not in \"PATH\"\n"}
 {"Action":"output","Package":"p","Test":"TestB","Output":"    a_test.go:2: a log\n"}
 {"Action":"skip","Package":"p","Test":"TestA"}
+{"Action":"fail","Package":"p","Test":"TestB","Elapsed":0}
 END
 exit ${STATUS:-0}`,
 }
@@ -34,7 +36,7 @@ func fakeMachine(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	for name := range strings.FieldsSeq("awk cat chmod grep mkdir mktemp rm sed sort tee tr uniq") {
+	for name := range strings.FieldsSeq("awk cat chmod date grep mkdir mktemp nice rm sed sort tee tr uniq") {
 		path, _ := exec.LookPath(name)
 		if err := os.Symlink(path, filepath.Join(bin, name)); err != nil {
 			t.Fatal(err)
@@ -63,6 +65,8 @@ func TestWithObtainsOrNamesPrerequisites(t *testing.T) {
 		{"c", "", "valkey -- false", true, "missing valkey"},
 		{"c", "CI=true", "redis-6.0 -- tests", false, "missing redis-6.0: it comes from Debian 11, whose support has ended"},
 		{"c", "CI=true", "-- true", false, "missing tests: none ran"},
+		{"c", "", "-- /bin/sh each bad good", false, " s)\n       p TestB\nok   make good"},
+		{"c", "", "-- /bin/sh each -idle bad good", false, " s)\nFAIL make bad"},
 		{"c", "", "-- tests -race -v", true, "install a C compiler\ntests got [-v]"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "sh", strings.Fields("with "+test.args)...)
