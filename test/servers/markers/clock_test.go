@@ -100,12 +100,11 @@ func TestDelayNeverQuarantines(t *testing.T) {
 
 // A client can tell a step of 150 ms from a delay only if the readings before and
 // after it take less than 50 ms, so a slower run that misses the step is skipped.
+// Beside the parallel tests, most runs would be.
 func TestSmallClockStepQuarantines(t *testing.T) {
-	parallel(t)
 	const step = 150 * time.Millisecond
 	for name, reconnect := range map[string]bool{"same connection": false, "across connections": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			s := startServer(t, redisproc.Options{SkewedClock: true})
 			provision(t, long, s)
 			c := newClient(t, nodesOf(s), long)

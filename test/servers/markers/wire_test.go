@@ -3,6 +3,7 @@ package markers
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,11 +16,12 @@ import (
 // variable matches the arguments that change between runs, or with a script's text.
 var variable = regexp.MustCompile(`(?s)^--.*|^[0-9a-f]{40}$|^\d{16}$|^go-redis\(.*|^\d+\.\d+\.\d+.*|[0-9a-f]{8}-[0-9a-f-]{27}`)
 
-// format returns one line for each request, with "_" for variable arguments. It omits
-// the requests that depend on the time.
+// format returns one line for each request, by connection, with "_" for variable arguments.
+// It omits the reads of the policy, which depend on the time.
 func format(requests []redisproc.Request) string {
 	var b strings.Builder
-	for _, r := range requests {
+	byConn := func(a, b redisproc.Request) int { return a.Conn - b.Conn }
+	for _, r := range slices.SortedStableFunc(slices.Values(requests), byConn) {
 		if isPolicyRead(r) {
 			continue
 		}
@@ -42,7 +44,11 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	step := func(name string, err error) {
 		t.Helper()
 		check(t, err)
-		b.WriteString("# " + name + "\n" + format(p.Recorded()))
+		commands := format(p.Recorded())
+		if name != "idle" { // on a busy machine, any step can last until a health check is due
+			commands = strings.ReplaceAll(commands, healthCheck, "")
+		}
+		b.WriteString("# " + name + "\n" + commands)
 		p.Record()
 	}
 	c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
@@ -144,10 +150,7 @@ eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1000 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 4 next 1000 token 1000
 eval _ 1 audit:_ "" 3 "" token 1000
 `
-	idleCommands = `# idle
-info replication
-pttl quorumlock:marker
-`
+	healthCheck = "info replication\npttl quorumlock:marker\n"
 )
 
 // The marker costs one PTTL in each batch that can grant.
@@ -161,7 +164,7 @@ func TestCommandsSent(t *testing.T) {
 			want := sessionCommands + auditCommands
 			if idle {
 				slow(t)
-				want = sessionCommands + idleCommands
+				want = sessionCommands + "# idle\n" + healthCheck
 			}
 			t.Parallel()
 			s, cfg := startServer(t, redisproc.Options{}), long
