@@ -32,8 +32,13 @@ test test-rest test-race test-stored stress lint commands: export GOFLAGS := $(s
 test test-rest test-race test-stored stress lint commands: export GOGC ?= 400
 test test-rest test-stored stress lint commands: export CGO_ENABLED ?= $(if $(filter -race,$(ARGS)),1,0)
 
+# The slow tests need optimized code. Without the race detector, they and the programs that they
+# build do without cgo, as the README's first command does, so that all share one compilation.
+faults-% deep-%: export GOFLAGS := $(shell go env GOFLAGS) -gcflags=work=-dwarf=false
 faults-% deep-%: export GOGC ?= 400
 faults-% deep-%: export GORACE ?= atexit_sleep_ms=0
+faults-computing faults-checkers deep-sizes deep-seeds deep-models: export CGO_ENABLED ?= 0
+RACE = -race -exec='env CGO_ENABLED=0'
 
 WITH = sh test/tools/with
 EACH = MAKE='$(MAKE)' sh test/tools/each
@@ -59,7 +64,7 @@ SLOW = ./examples/databases ./examples/orders/timeouts $(addprefix ./examples/or
 	./internal/harness/redisproc ./test/postgres/browser ./test/linearizability
 
 # With the race detector, these packages each need two cores to meet their timeouts.
-ALONE = ./test/cluster ./test/failover ./examples/orders/internal/drill
+ALONE = ./test/cluster ./test/failover ./test/servers/markers ./examples/orders/internal/drill
 
 # The packages that take longest with the race detector. They start first.
 LONG = ./redlock ./test/postgres ./cmd/redlock-bench ./cmd/redlock ./examples/orders/internal/page ./test/postgres/browser
@@ -108,21 +113,21 @@ test-faults: ## Run the quick and slow tests of all packages, most of them with 
 	@$(EACH) -idle 'faults-computing faults-models faults-checkers' faults-alone faults-containers faults-together
 
 faults-alone:
-	$(WITH) server -- $(GOTEST) -race -p=1 -skip='$(DEEP)' $(ALONE) $(ARGS)
+	$(WITH) server -- $(GOTEST) $(RACE) -p=1 -skip='$(DEEP)' $(ALONE) $(ARGS)
 
 # The scenarios with the faults that are particular to containers.
 faults-containers:
-	$(WITH) server image -- $(GOTEST) -race -run='^Test(Containers|Compose)$$/^two_masters_are_(killed|taken_off)' ./test/cluster $(ARGS)
+	$(WITH) server image -- $(GOTEST) $(RACE) -run='^Test(Containers|Compose)$$/^two_masters_are_(killed|taken_off)' ./test/cluster $(ARGS)
 
 faults-together:
-	$(WITH) server -- $(GOTEST) -race $(PARALLEL) -skip='$(PEERS)|$(DEEP)|'"$(COMPUTING)" $(LONG) \
+	$(WITH) server -- $(GOTEST) $(RACE) $(PARALLEL) -skip='$(PEERS)|$(DEEP)|'"$(COMPUTING)" $(LONG) \
 		$(call except,$(LONG) $(ALONE) $(MODELS) ./test/linearizability ./test/released) $(ARGS)
 
 faults-computing:
-	$(WITH) -- $(GOTEST) -timeout=60m -run="$(COMPUTING)" $$(sh test/tools/computing packages) $(ARGS)
+	$(WITH) -- $(GOTEST) -timeout=60m -cpu=1 -run="$(COMPUTING)" $$(sh test/tools/computing packages) $(ARGS)
 
 faults-models:
-	$(WITH) server -- $(GOTEST) -timeout=60m -short -race $(MODELS) $(ARGS)
+	$(WITH) server -- $(GOTEST) -timeout=60m -short $(RACE) $(MODELS) $(ARGS)
 
 faults-checkers:
 	$(WITH) -- $(GOTEST) ./test/linearizability $(ARGS)
@@ -131,10 +136,10 @@ test-deep: ## Run long seed ranges, the large models, Wine and the scenarios on 
 	@$(EACH) -idle 'deep-seeds deep-models' deep-servers deep-rounds deep-sizes
 
 deep-servers:
-	$(WITH) server images -- $(GOTEST) -race -p=1 -run='$(DEEP)' ./test/cluster ./test/failover ./cmd/redlock $(ARGS)
+	$(WITH) server images -- $(GOTEST) $(RACE) -p=1 -run='$(DEEP)' ./test/cluster ./test/failover ./cmd/redlock $(ARGS)
 
 deep-rounds:
-	$(WITH) server -- $(GOTEST) -race -run='^TestFencingTokensIncreaseAcross(Partitions|NodeWipes)$$' ./redlock -fence.rounds=200 $(ARGS)
+	$(WITH) server -- $(GOTEST) $(RACE) -run='^TestFencingTokensIncreaseAcross(Partitions|NodeWipes)$$' ./redlock -fence.rounds=200 $(ARGS)
 
 # These tests scale down under the race detector.
 deep-sizes:
