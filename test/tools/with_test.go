@@ -17,7 +17,7 @@ case $4 in */) mkdir -p "$4bin"; printf '#!/bin/sh\necho from %s\n' "$2" >"$4bin
 	"docker": `[ -z "$HUNG" ] || exec /bin/sleep 600; [ "$1" = info ] || [ "$1 $SOURCE" = "pull docker" ]`,
 	"sleep":  `[ -n "$HUNG" ] || exec /bin/sleep "$1"`,
 	"go":     `exit 1`,
-	"make":   `[ "$2" = good ] || STATUS=1 /bin/sh with -- tests`,
+	"make":   `case $2 in bad) STATUS=1 /bin/sh with -- tests ;; killed) kill -KILL $PPID ;; esac`,
 	"tests": `echo "tests got [$*] [$QUORUMLOCK_IMAGES] [$(redis-server 2>/dev/null)]"
 cat >"$GOTESTSUM_JSONFILE" <<'END'
 {"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:1: no wine: not in \"PATH\"\n"}
@@ -67,6 +67,8 @@ func TestWithObtainsOrNamesPrerequisites(t *testing.T) {
 		{"c", "CI=true", "-- true", false, "missing tests: none ran"},
 		{"c", "", "-- /bin/sh each bad good", false, " s)\n       p TestB\nok   make good"},
 		{"c", "", "-- /bin/sh each -idle bad good", false, " s)\nFAIL make bad"},
+		{"c", "", "-- /bin/sh each -idle killed good", false, "ok   make good"},
+		{"c", "", "-- /bin/sh each -idle good good", true, "ok   make good"},
 		{"c", "", "-- tests -race -v", true, "install a C compiler\ntests got [-v]"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "sh", strings.Fields("with "+test.args)...)
