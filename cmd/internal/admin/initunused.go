@@ -41,6 +41,9 @@ func (s initSettings) checkUnused(ctx context.Context, nodes []redlock.Node, bef
 	if lock != nil {
 		return nil, s.explainExclusions(before, refuseSkips(skips, lock.describe(), before.Nodes[lock.node].Node))
 	}
+	if len(failures) > 0 && unanswered { // a stalled node may return in time for the write, with its locks unseen
+		return nil, s.explainExclusions(before, errors.New(strings.Join(failures, "; ")))
+	}
 	if len(failures) > 0 {
 		warnings = append(warnings, "could not check that no lock is held, and relied on your assertion: "+strings.Join(failures, "; "))
 	}

@@ -229,6 +229,8 @@ func TestInitUnusedContinuesIfScanIsSlow(t *testing.T) {
 		return redisproc.Forward
 	})
 	d.nodes = patientNodes("redis://"+proxy.Addr()) + "&read_timeout=1h"
+	proxy.Lose(1, "info") // the first audit's
+	initWithin(100*time.Millisecond).Check(t, cli.ExitProblems, "needs every node to be reachable", d.flags("-unused")...)
 	text := initWithin(100*time.Millisecond).Check(t, cli.ExitOK, "did not finish within 100ms", d.flags("-unused")...)
 	if !strings.Contains(text, "1 of 1 nodes vote now") {
 		t.Error(text)
