@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.25.0
-	github.com/quorumlock/quorumlock v0.0.0-20270110040109-11268fd420a1
+	github.com/quorumlock/quorumlock v0.0.0-20270110132753-d17a0f6a984c
 	github.com/redis/go-redis/v9 v9.24.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.70.0

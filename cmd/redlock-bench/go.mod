@@ -9,7 +9,7 @@ require (
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/jedib0t/go-pretty/v6 v6.10.0
 	github.com/montanaflynn/stats v0.18.2
-	github.com/quorumlock/quorumlock v0.0.0-20270110040109-11268fd420a1
+	github.com/quorumlock/quorumlock v0.0.0-20270110132753-d17a0f6a984c
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 	github.com/shirou/gopsutil/v4 v4.26.12
