@@ -124,7 +124,7 @@ faults-together:
 		$(call except,$(LONG) $(ALONE) $(MODELS) ./test/linearizability ./test/released) $(ARGS)
 
 faults-computing:
-	$(WITH) -- $(GOTEST) -timeout=60m -cpu=1 -run="$(COMPUTING)" $$(sh test/tools/computing packages) $(ARGS)
+	$(WITH) -- $(GOTEST) -timeout=60m -run="$(COMPUTING)" $$(sh test/tools/computing packages) $(ARGS)
 
 faults-models:
 	$(WITH) server -- $(GOTEST) -timeout=60m -short $(RACE) $(MODELS) $(ARGS)
